@@ -5,13 +5,13 @@ from typing import TYPE_CHECKING
 __version__: str
 
 VAULT_VERSION = "2.0.1"
-"""What the API says its version is: clients of Vault decide by it which features they may use. Many parse it as three
-numbers, and fail on anything more."""
+"""The version that the API reports. Vault clients use it to decide which features are available. Many parse it as three
+numbers and fail on any suffix."""
 
 if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> str:
-        """Find out the version when it is needed, which few commands do."""
+        """Compute ``__version__`` lazily, because few commands need it."""
         if name != "__version__":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from .version import version

@@ -1,4 +1,4 @@
-"""Which build this is: the release, and the commit if it was built from a checkout."""
+"""The version of this build: the release, and the commit if it runs from a Git checkout."""
 
 from __future__ import annotations
 
@@ -8,8 +8,11 @@ RELEASE = "0.1.0"
 
 
 def version() -> str:
-    """The version, such as ``0.1.0+g1cfc2725`` (PEP 440). A checkout is asked, because it changes after it was
-    installed. Git itself is not: it may be missing, and takes longer than reading two files."""
+    """Return the version, such as ``0.1.0+g1cfc2725`` (PEP 440).
+
+    A checkout takes precedence over package metadata, because it changes after installation. Its files are read
+    directly, because Git may be missing and is slower than reading two files.
+    """
     here = os.path.dirname(os.path.abspath(__file__))
     commit = _commit(os.path.join(here, ".git"))
     if commit:
@@ -26,8 +29,8 @@ def version() -> str:
 
 
 def _commit(git: str) -> str:
-    """The commit that is checked out; empty if there is no checkout."""
-    if os.path.isfile(git):  # of another working tree or a submodule
+    """Return the checked-out commit of a ``.git`` path, or "" if there is no checkout."""
+    if os.path.isfile(git):  # a linked worktree or a submodule
         git = os.path.join(os.path.dirname(git), _read(git).removeprefix("gitdir: "))
     head = _read(git, "HEAD")
     if not head.startswith("ref: "):
@@ -35,10 +38,11 @@ def _commit(git: str) -> str:
     name = head.removeprefix("ref: ")
     common = os.path.join(git, _read(git, "commondir"))
     packed = (line.partition(" ") for line in _read(common, "packed-refs").splitlines())
-    return _read(common, name) or next((commit for commit, _, each in packed if each == name), "")
+    return _read(common, name) or next((commit for commit, _, ref in packed if ref == name), "")
 
 
 def _read(*path: str) -> str:
+    """Return the stripped text of a file, or "" if it cannot be read."""
     try:
         with open(os.path.join(*path), encoding="utf-8", errors="replace") as file:
             return file.read().strip()

@@ -1,9 +1,9 @@
-"""Runs some tests with other releases of the libraries than the locked ones.
+"""Runs a subset of the tests against dependency versions other than the locked ones.
 
-    other_releases.py oldest            # that pyproject.toml allows: CI runs this for each change
-    other_releases.py newest untested   # those of today, also where pyproject.toml does not allow them yet
+    other_releases.py oldest            # the oldest that pyproject.toml allows; CI runs this for each change
+    other_releases.py newest untested   # the latest releases, including those that pyproject.toml does not allow yet
 
-The newest ones can change every day, and a new release of a library must not stop a change of Caveau.
+CI does not use the newest versions, because a new release of a library must not block an unrelated change.
 """
 
 from __future__ import annotations
@@ -43,53 +43,61 @@ TESTS = [
     "tests/auth/test_kubernetes.py",
     "tests/auth/test_cert.py",
 ]
-"""Together, they use all libraries that every installation has."""
+"""Together, these tests use every required dependency."""
 
 
-def requirements(which: str) -> list[str]:
-    """``which``: the "oldest" allowed releases, the "newest" ones, or the newest "untested" ones, which are not allowed
-    yet."""
+def requirements(kind: str) -> list[str]:
+    """Return the requirement specifiers for the "oldest" or "newest" allowed versions, or for the "untested" ones (the
+    newest, ignoring upper bounds).
+    """
     allowed: list[str] = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
-    unbounded = [re.sub(r",<[\d.]+", "", each) for each in allowed]
-    return {"oldest": [each.replace(">=", "==") for each in unbounded], "newest": allowed, "untested": unbounded}[which]
+    unbounded = [re.sub(r",<[\d.]+", "", requirement) for requirement in allowed]
+    return {
+        "oldest": [requirement.replace(">=", "==") for requirement in unbounded],
+        "newest": allowed,
+        "untested": unbounded,
+    }[kind]
 
 
-def install(which: str, target: Path) -> None:
-    """Install releases into a folder, which has precedence over the locked ones. Their own requirements are locked for
-    the "oldest", so that these are always the same."""
+def install(kind: str, target: Path) -> None:
+    """Install the dependencies into ``target``, which takes precedence over the locked versions.
+
+    For "oldest", transitive dependencies stay at their locked versions so that the run is reproducible.
+    """
     file = target.with_suffix(".txt")
-    file.write_text("\n".join(requirements(which)))
-    options = ["--quiet", "--target", str(target), "-r", str(file), *(["--no-deps"] if which == "oldest" else [])]
+    file.write_text("\n".join(requirements(kind)))
+    options = ["--quiet", "--target", str(target), "-r", str(file), *(["--no-deps"] if kind == "oldest" else [])]
     uv = [sys.executable, "-m", "uv", "pip", "install", "--python", sys.executable, *options]
-    if subprocess.run(uv).returncode:  # it does not know pip's settings, such as a mirror
+    if subprocess.run(uv).returncode:  # uv ignores pip's settings, such as a mirror
         subprocess.run([sys.executable, "-m", "pip", "install", *options], check=True)
 
 
-def versions(folder: str) -> set[str]:
-    return {f"{each.name.lower()} {each.version}" for each in distributions(path=[folder])}
+def versions(directory: str) -> set[str]:
+    """Return "name version" for each distribution installed in a directory."""
+    return {f"{distribution.name.lower()} {distribution.version}" for distribution in distributions(path=[directory])}
 
 
 def main(*kinds: str) -> int:
     locked = next(path for path in sys.path if path.endswith("site-packages"))
-    known, failed = versions(locked), False
-    with TemporaryDirectory() as folder:
-        for which in kinds:
-            target = Path(folder, which)
+    tested, failed = versions(locked), False
+    with TemporaryDirectory() as directory:
+        for kind in kinds:
+            target = Path(directory, kind)
             try:
-                install(which, target)
+                install(kind, target)
             except subprocess.CalledProcessError:
-                print(f"The {which} releases cannot be installed together.")
+                print(f"The {kind} releases cannot be installed together.")
                 failed = True
                 continue
-            others = versions(str(target)) - known
-            names = ", ".join(sorted(others))
-            print(f"The {which} releases: {names or 'tested already'}", flush=True)
-            if not others:
+            new_versions = versions(str(target)) - tested
+            names = ", ".join(sorted(new_versions))
+            print(f"The {kind} releases: {names or 'tested already'}", flush=True)
+            if not new_versions:
                 continue
-            known |= others
+            tested |= new_versions
             command = [sys.executable, "-m", "pytest", "-q", "-n", "4", *TESTS]
             if subprocess.run(command, cwd=ROOT, env=os.environ | {"PYTHONPATH": str(target)}).returncode:
-                print(f"TESTS FAIL WITH THE {which.upper()} RELEASES: {names}.", flush=True)
+                print(f"TESTS FAIL WITH THE {kind.upper()} RELEASES: {names}.", flush=True)
                 failed = True
     return int(failed)
 

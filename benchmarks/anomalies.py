@@ -1,11 +1,11 @@
-"""How well unusual requests are found, and what that costs.
+"""Measure the accuracy and the cost of anomaly detection.
 
-    python benchmarks/anomalies.py                     # precision and recall on 20 made days
+    python benchmarks/anomalies.py                     # precision and recall on 20 synthetic days
     python benchmarks/anomalies.py --entries 10000000  # time and memory for requests that are all different
-    python benchmarks/anomalies.py --report 10000000   # the same for `caveau audit report` with a made log
-    python benchmarks/anomalies.py --server            # processor time of a read with and without; needs wrk
+    python benchmarks/anomalies.py --report 10000000   # the same for `caveau audit report` with a synthetic log
+    python benchmarks/anomalies.py --server            # CPU time per read with and without detection; needs wrk
 
-``traffic.py`` makes the days.
+``traffic.py`` generates the traffic.
 """
 
 from __future__ import annotations
@@ -45,7 +45,9 @@ ANSWER = ',"response":{"data":{"data":{"password":"hmac-sha256:00"},"metadata":{
 
 @dataclass
 class Score:
-    """``found`` and ``missed`` count planted cases by kind. ``false`` has the findings that belong to none."""
+    """Detection results. ``found`` and ``missed`` count planted cases by kind, and ``false_positives`` holds the
+    findings that match no case.
+    """
 
     found: Counter[str] = field(default_factory=Counter)
     missed: Counter[str] = field(default_factory=Counter)
@@ -54,6 +56,7 @@ class Score:
     requests: int = 0
 
     def add(self, traffic: Traffic) -> None:
+        """Run the detector on ``traffic`` and add the results to this score."""
         hit: set[Case] = set()
         for finding in findings(traffic.accesses):
             cases = [case for case in traffic.cases if _belongs(finding, case)]
@@ -81,6 +84,7 @@ def _belongs(finding: Finding, case: Case) -> bool:
 
 
 def score(seeds: Sequence[int], size: int = 20) -> Score:
+    """Return the combined detection score for the traffic generated from each seed."""
     total = Score()
     for seed in seeds:
         total.add(Traffic(seed, size))
@@ -88,7 +92,7 @@ def score(seeds: Sequence[int], size: int = 20) -> Score:
 
 
 def different(count: int) -> Iterator[Access]:
-    """Requests of always new clients for always new paths, 100 a second."""
+    """Yield 100 requests per second, each for a new path, from clients that keep changing."""
     for n in range(count):
         client = f"token-{n // 20}"
         address = f"10.{n >> 16 & 255}.{n >> 8 & 255}.{n & 255}"
@@ -96,6 +100,7 @@ def different(count: int) -> Iterator[Access]:
 
 
 def cost(count: int) -> None:
+    """Print the detector's memory use and CPU time while it processes ``count`` distinct requests."""
     memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
     print(f"{memory:28.1f} MiB before the first request")
     detector, before = Detector(), time.process_time()
@@ -111,8 +116,10 @@ def cost(count: int) -> None:
 
 
 def log(count: int) -> Iterator[bytes]:
-    """A month of audit entries, two for each request. Most requests are from 50 services that read their secrets. Each
-    tenth is from a new client for a new path."""
+    """Yield a month of audit entries, two per request.
+
+    Most requests come from 50 services that read their own secrets. Every tenth is from a new client for a new path.
+    """
     for n in range(count // 2):
         client = f"service-{n % 50}" if n % 10 else f"token-{n}"
         path, address = f"secret/data/{client}/{n % 7}", "10.0.0.1" if n % 10 else f"10.{n >> 16}.{n >> 8 & 255}.1"
@@ -121,7 +128,7 @@ def log(count: int) -> Iterator[bytes]:
 
 
 def report(count: int) -> None:
-    """Pipe a log into the command, so that it is never stored."""
+    """Measure ``caveau audit report`` on a synthetic log, which is piped in so that it is never stored."""
     command = [sys.executable, "-m", "caveau", "audit", "report", "-format=json", "-"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as reader:
         assert reader.stdin is not None
@@ -137,37 +144,37 @@ def report(count: int) -> None:
                     f"{2 * number:>12,} entries, {size / 1e9:4.1f} GB: {memory:6.1f} MiB, {rate:,.0f} a second",
                     flush=True,
                 )
-        found, _ = reader.communicate()
-    print(f"{found.count(b'reason')} findings")
+        output, _ = reader.communicate()
+    print(f"{output.count(b'reason')} findings")
 
 
 def server(rounds: int = 8, seconds: int = 2) -> None:
-    """Load two servers in turn, one of which does not look for unusual requests."""
+    """Compare the CPU time per read of two servers, one with anomaly detection and one without."""
     from compare import LOADS, MANY, alternating, prepare, run
     from servers import CAVEAU, Server
 
     log = 'audit "file" "main" {{\n  options {{\n    file_path = "{}/audit.log"\n  }}\n}}\n'
-    load = next(each for each in LOADS if each.name == "KV v2 read")
+    load = next(load for load in LOADS if load.name == "KV v2 read")
     with tempfile.TemporaryDirectory() as directory, ExitStack() as cleanup:
         servers, tokens = [], {}
-        for name, more in (("with", ""), ("without", "anomaly_detection {\n  disabled = true\n}\n")):
+        for name, extra_config in (("with", ""), ("without", "anomaly_detection {\n  disabled = true\n}\n")):
 
-            def config(data: Path, port: int, more: str = more) -> str:
-                return CAVEAU.config(data, port) + log.format(data) + more
+            def config(data: Path, port: int, extra_config: str = extra_config) -> str:
+                return CAVEAU.config(data, port) + log.format(data) + extra_config
 
-            each = Server(replace(CAVEAU, name=name, config=config), Path(directory) / name)
-            cleanup.callback(each.stop)
-            each.start()
-            each.initialise()
-            each.unseal()
-            servers.append(each)
-            tokens[name] = prepare(each)
+            server = Server(replace(CAVEAU, name=name, config=config), Path(directory) / name)
+            cleanup.callback(server.stop)
+            server.start()
+            server.initialise()
+            server.unseal()
+            servers.append(server)
+            tokens[name] = prepare(server)
         spent: dict[str, list[float]] = {name: [] for name in tokens}
         for round_ in range(rounds):
-            for each in alternating(servers, round_):
-                before = each.processor_seconds()
-                sample = run(each, tokens[each.name], load, MANY, seconds)
-                spent[each.name].append((each.processor_seconds() - before) / (sample.rate * seconds) * 1e6)
+            for server in alternating(servers, round_):
+                before = server.processor_seconds()
+                sample = run(server, tokens[server.name], load, MANY, seconds)
+                spent[server.name].append((server.processor_seconds() - before) / (sample.rate * seconds) * 1e6)
     for name, values in spent.items():
         print(f"{name:<8} {median(values):.1f} us of processor time a read ({min(values):.1f} to {max(values):.1f})")
 
@@ -192,12 +199,12 @@ def main() -> int:
     total = score(range(*options.seeds))
     for kind in sorted({*total.found, *total.missed}):
         print(f"{kind:<42} {total.found[kind]:>3} of {total.found[kind] + total.missed[kind]}")
-    kinds = Counter(each.kind for each in total.false)
+    kinds = Counter(finding.kind for finding in total.false)
     print(f"precision {total.precision:.2f}, recall {total.recall:.2f}, in {total.requests:,} requests")
     print("false:", ", ".join(f"{count} {kind}" for kind, count in kinds.items()) or "none")
     if options.show:
-        for each in total.false:
-            print(f"  {each.kind} {each.identity} {each.address}: {each.reason}")
+        for finding in total.false:
+            print(f"  {finding.kind} {finding.identity} {finding.address}: {finding.reason}")
     return 0
 
 

@@ -1,10 +1,10 @@
-"""What the audit log costs: throughput with a file device on, as a share of that without.
+"""Measure the cost of audit logging: throughput with a file audit device, relative to throughput without one.
 
-    python benchmarks/audit.py              # 5 rounds of 3 s a cell
+    python benchmarks/audit.py              # 5 rounds of 3 s per cell
     python benchmarks/audit.py --quick      # 2 rounds of 1 s
 
-One server, loaded in turn with and without the device, which is enabled and disabled in between. Beside the
-rates, which other processes of the machine disturb, stands the processor time that the server took a request.
+One server is loaded alternately with the device enabled and disabled. Other processes on the machine disturb the rates,
+so the server's CPU time per request is reported too.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ CELLS: tuple[tuple[Load, int], ...] = tuple((LOADS[index], count) for index in (
 
 
 def measure(server: Server, log: Path, rounds: int, seconds: int) -> dict[tuple[str, int, bool], list[list[float]]]:
-    """Rate and processor microseconds a request of every run, by load, connections and whether it was audited."""
+    """Return the rate and the CPU microseconds per request of every run, keyed by (load, connections, audited)."""
     token = prepare(server)
-    found: dict[tuple[str, int, bool], list[list[float]]] = {}
+    results: dict[tuple[str, int, bool], list[list[float]]] = {}
     for round_ in range(rounds):
         for audited in (False, True) if round_ % 2 == 0 else (True, False):
             if audited:
@@ -34,11 +34,11 @@ def measure(server: Server, log: Path, rounds: int, seconds: int) -> dict[tuple[
                 before = server.processor_seconds()
                 sample = run(server, token, load, connections, seconds)
                 spent = (server.processor_seconds() - before) / (sample.rate * seconds) * 1e6
-                found.setdefault((load.name, connections, audited), []).append([sample.rate, spent])
+                results.setdefault((load.name, connections, audited), []).append([sample.rate, spent])
             if audited:
                 server.client.sys.disable_audit_device("file")
                 log.unlink()
-    return found
+    return results
 
 
 def main() -> int:
@@ -53,15 +53,15 @@ def main() -> int:
             server.start()
             server.initialise()
             server.unseal()
-            found = measure(server, Path(directory) / "audit.log", rounds, seconds)
+            results = measure(server, Path(directory) / "audit.log", rounds, seconds)
         finally:
             server.stop()
     missed = False
     print(f"{'':<28} {'without':>9} {'with':>9} {'ratio':>6}   processor us a request")
     for load, connections in CELLS:
         (plain, plain_us), (audited, audited_us) = (
-            (median(each[0] for each in found[load.name, connections, on]),
-             median(each[1] for each in found[load.name, connections, on]))
+            (median(sample[0] for sample in results[load.name, connections, on]),
+             median(sample[1] for sample in results[load.name, connections, on]))
             for on in (False, True)
         )  # fmt: skip
         ratio = audited / plain

@@ -1,12 +1,12 @@
-"""What other clients notice while the server gets very large bodies.
+"""Measure how very large request bodies affect other clients.
 
     python benchmarks/bodies.py             # about two minutes
     python benchmarks/bodies.py --quick     # half a minute
 
-A process of its own reads a small secret all the time. Meanwhile, others send bodies of 31 MB, one after the other or
-twenty at once, with a valid token and with a wrong one. The server may use 400 MB of memory. The slowest read may take
-50 ms more than without the bodies. ``machine`` is how late a thread woke up that only sleeps: if this is more than a
-few ms, the machine was too busy to judge.
+A separate process reads a small secret continuously. Meanwhile, other clients send 31 MB bodies, sequentially or twenty
+at a time, with a valid token and with an invalid one. The server may use 400 MB of memory, and the slowest read may
+take 50 ms longer than without the bodies. ``machine`` is the scheduling delay of an idle thread. If it exceeds a few
+ms, the machine was too busy for the results to be valid.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ _LIMITED = replace(
 
 
 def _fields(value: bytes, count: int) -> bytes:
+    """Return a KV v2 request body with ``count`` fields that all hold ``value``."""
     return b'{"data":{%b}}' % b",".join(b'"field%d":%b' % (number, value) for number in range(count))
 
 
@@ -44,45 +45,46 @@ BODIES = {
 
 
 def send(server: Server, body: bytes, token: str) -> int:
+    """Write ``body`` as a secret and return the response status."""
     connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=120)
     try:
         connection.request("POST", "/v1/kv/data/large", body, {"X-Vault-Token": token})
-        answer = connection.getresponse()
-        answer.read()
-        return answer.status
+        response = connection.getresponse()
+        response.read()
+        return response.status
     finally:
         connection.close()
 
 
 def send_all(server: Server, body: bytes, token: str, clients: int, count: int) -> list[int]:
-    """Send the body ``count`` times, from so many clients at once. Returns the statuses of the answers."""
+    """Send the body ``count`` times from ``clients`` concurrent clients, and return the response statuses."""
     with ThreadPoolExecutor(clients) as pool:
         return list(pool.map(lambda _: send(server, body, token), range(count)))
 
 
 def measure(server: Server, directory: Path, rounds: int) -> bool:
-    """Print the figures. Returns whether the target was met."""
+    """Print the measurements and return whether the target was met."""
     Busy(server).fill("kv", READ)
     probe = Probe(dict.fromkeys(("leader", "standby", "write"), server.port), server.client.token, READ, directory)
     try:
         began = time.monotonic()
         time.sleep(ALONE)
-        alone = slowest(probe, began, time.monotonic())
-        print(f"{'slowest read without large bodies':<44} {alone * 1000:8.1f} ms")
+        baseline = slowest(probe, began, time.monotonic())
+        print(f"{'slowest read without large bodies':<44} {baseline * 1000:8.1f} ms")
         met = True
         for name, body in BODIES.items():
-            for who, token in (("valid", server.client.token), ("wrong", "wrong")):
+            for token_kind, token in (("valid", server.client.token), ("wrong", "wrong")):
                 for clients in (1, 20):
                     began = time.monotonic()
                     statuses = Counter(send_all(server, body, token, clients, max(clients, rounds)))
                     ended = time.monotonic()
-                    time.sleep(0.2)  # until all answers have arrived
-                    more = slowest(probe, began, ended) - alone
-                    late = slowest(probe, began, ended, ("self",))
-                    met = met and more <= MOST
-                    shown = ", ".join(f"{count}x {status}" for status, count in sorted(statuses.items()))
-                    print(f"{name:<16} {who} token, {clients:2} at once {more * 1000:+8.1f} ms   "
-                          f"machine {late * 1000:6.1f} ms   {shown}", flush=True)  # fmt: skip
+                    time.sleep(0.2)  # wait for the outstanding responses
+                    added_latency = slowest(probe, began, ended) - baseline
+                    scheduling_delay = slowest(probe, began, ended, ("self",))
+                    met = met and added_latency <= MOST
+                    summary = ", ".join(f"{count}x {status}" for status, count in sorted(statuses.items()))
+                    print(f"{name:<16} {token_kind} token, {clients:2} at once {added_latency * 1000:+8.1f} ms   "
+                          f"machine {scheduling_delay * 1000:6.1f} ms   {summary}", flush=True)  # fmt: skip
         print(f"memory: {server.memory()[1] / 1e6:.0f} MB at the end, of {MEMORY_MB}")
         return met
     finally:

@@ -1,10 +1,10 @@
-"""Integrated storage side by side: one node and three, Caveau and OpenBao on this machine.
+"""Compare the integrated storage of Caveau and OpenBao on this machine, with one node and with three.
 
     python benchmarks/clusters.py            # about ten minutes
     python benchmarks/clusters.py --quick    # about two
 
-Writes and reads under wrk as in compare.py; then what a client waits for its next write after the leader was killed,
-after it was stopped, and after all nodes were killed, started again and unsealed.
+Reads and writes are measured with wrk, as in compare.py. Then the time until the next successful write is measured
+after the leader is killed, after it is stopped, and after all nodes are killed, restarted and unsealed.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ PATIENCE_S = 60.0
 
 
 def _raft(directory: Path, port: int, *, node: str, join: str | None) -> str:
+    """Return the configuration of a Raft node, which joins the leader at ``join`` if that is set."""
     retry = f'  retry_join {{\n    leader_api_addr = "{join}"\n  }}\n' if join else ""
     cluster = free_port()
     return (
@@ -45,7 +46,7 @@ def _raft(directory: Path, port: int, *, node: str, join: str | None) -> str:
 
 
 class Cluster:
-    """Servers of one product that store together."""
+    """A Raft cluster of servers of one product."""
 
     def __init__(self, product: Product, directory: Path, nodes: int) -> None:
         self.name = product.name
@@ -56,13 +57,13 @@ class Cluster:
             self.servers.append(Server(Product(product.name, product.command, config), directory / f"n{n}"))
 
     def form(self) -> None:
-        """Initialise the first node and wait until all of them vote."""
+        """Start the nodes, initialize the first one and wait until all are voters."""
         for server in self.servers:
             server.start()
         first = self.servers[0]
         first.initialise()
         first.unseal()
-        # Not to wait for what nobody measures: how long a node is watched before it may vote.
+        # Shorten the time before a new node is promoted to voter, which is not part of the measurement.
         first.client.write("sys/storage/raft/autopilot/configuration", server_stabilization_time="1s")
         for server in self.servers[1:]:
             server.adopt(first)
@@ -74,7 +75,7 @@ class Cluster:
             server.stop()
 
     def unseal(self) -> None:
-        """Give every node the key until it takes it: a node that has not joined yet refuses it."""
+        """Submit the unseal key to every node, with retries, because a node rejects it until it has joined."""
         for server in self.servers:
             _until(server.submit_key)
 
@@ -86,7 +87,9 @@ class Cluster:
         return next(server for server in self.servers if server is not leader)
 
     def first_write(self, servers: list[Server]) -> float:
-        """Ask the servers in turn until one acknowledges a write; the time of its answer."""
+        """Try the servers in turn until one acknowledges a write, and return the ``perf_counter`` time of its
+        response.
+        """
         for server in _forever(servers):
             with contextlib.suppress(requests.RequestException):
                 url, headers = f"{server.address}/v1/kv2/data/outage", {"X-Vault-Token": server.client.token}
@@ -96,7 +99,9 @@ class Cluster:
         raise AssertionError
 
     def without_leader(self, *, graceful: bool) -> float:
-        """Seconds from the end of the leader to the next write that is acknowledged; then it is there again."""
+        """Stop or kill the leader and return the seconds until the next acknowledged write. The node is then
+        restarted.
+        """
         leader = self.leader()
         others = [server for server in self.servers if server is not leader]
         began = time.perf_counter()
@@ -112,7 +117,7 @@ class Cluster:
         return outage
 
     def without_all(self) -> float:
-        """Seconds from the start of all nodes, after all were killed, to the first write."""
+        """Kill all nodes and return the seconds from restarting them to the first acknowledged write."""
         for server in self.servers:
             server.kill()
         began = time.perf_counter()
@@ -124,13 +129,15 @@ class Cluster:
         return outage
 
     def _complete(self) -> bool:
-        answer = self.leader().client.read("sys/storage/raft/configuration")
-        voters = [server["voter"] for server in answer["data"]["config"]["servers"]]
+        """Return whether every node is initialized and is a voter."""
+        response = self.leader().client.read("sys/storage/raft/configuration")
+        voters = [server["voter"] for server in response["data"]["config"]["servers"]]
         following = all(server.client.sys.is_initialized() for server in self.servers)
         return len(voters) == len(self.servers) and all(voters) and following
 
 
 def _forever(servers: list[Server]) -> Iterator[Server]:
+    """Yield the servers round-robin. Raises TimeoutError when the timeout expires."""
     deadline = time.monotonic() + PATIENCE_S
     while time.monotonic() < deadline:
         yield from servers
@@ -138,6 +145,7 @@ def _forever(servers: list[Server]) -> Iterator[Server]:
 
 
 def _until(condition: object) -> None:
+    """Poll until ``condition()`` is true, ignoring API errors. Raises TimeoutError when the timeout expires."""
     assert callable(condition)
     deadline = time.monotonic() + PATIENCE_S
     while True:
@@ -151,7 +159,7 @@ def _until(condition: object) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """A load on a cluster of so many nodes, on its leader or on a standby, and the ratios to reach."""
+    """One benchmark case: a load on the leader or a standby of a cluster, with its target ratios."""
 
     nodes: int
     load: Load
@@ -189,6 +197,7 @@ QUICK = Plan(rounds=2, seconds=1, outages=1)
 
 
 def loaded(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
+    """Measure throughput, latency and memory of the clusters under load."""
     tokens = {cluster.name: prepare(cluster.leader()) for cluster in clusters}
     cells = [cell for cell in CELLS if cell.nodes == nodes]
     samples: dict[tuple[str, str], list[Sample]] = {}
@@ -201,9 +210,10 @@ def loaded(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
                 samples.setdefault((cell.name, cluster.name), []).append(sample)
     rows: list[Row] = []
     for cell in cells:
-        of = [samples[cell.name, cluster.name] for cluster in clusters]
+        cell_samples = [samples[cell.name, cluster.name] for cluster in clusters]
         rate, p50, p99 = (
-            [median(getattr(sample, figure) for sample in each) for each in of] for figure in ("rate", "p50", "p99")
+            [median(getattr(sample, figure) for sample in runs) for runs in cell_samples]
+            for figure in ("rate", "p50", "p99")
         )
         rows += [
             Row(f"{cell.name}: throughput", "req/s", rate[0], rate[1], cell.rate, at_least=True),
@@ -221,15 +231,16 @@ def loaded(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
 
 
 def outages(plan: Plan, clusters: list[Cluster]) -> list[Row]:
+    """Measure how long each cluster is unavailable after a leader failure, a leader shutdown and a full restart."""
     rows = []
     for name, limit, measure in (
         ("leader killed: next write after", 3, partial(Cluster.without_leader, graceful=False)),
         ("leader stopped: next write after", 1, partial(Cluster.without_leader, graceful=True)),
         ("all killed and started: first write after", 5, Cluster.without_all),
     ):
-        took = [[measure(cluster) for _ in range(plan.outages)] for cluster in clusters]
-        print(name, *([f"{each:.2f}" for each in one] for one in took))
-        rows.append(Row(name, "s", median(took[0]), median(took[1]), limit, absolute=True))
+        durations = [[measure(cluster) for _ in range(plan.outages)] for cluster in clusters]
+        print(name, *([f"{seconds:.2f}" for seconds in runs] for runs in durations))
+        rows.append(Row(name, "s", median(durations[0]), median(durations[1]), limit, absolute=True))
     return rows
 
 

@@ -1,6 +1,6 @@
-"""``caveau lab`` as a module: ``python -m caveau.benchmarks.commit_latency``.
+"""Runs ``caveau lab`` as a module: ``python -m caveau.benchmarks.commit_latency``.
 
-It accepts the options of the program that was here before. Those for which the lab has no equivalent have no effect.
+It accepts the options of the former standalone benchmark. Options that have no equivalent in the lab are ignored.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from ..cli.main import main
 
 
 def flags(arguments: list[str]) -> list[str]:
-    """The flags of ``caveau lab`` for these arguments."""
+    """Translate the legacy arguments to the flags of ``caveau lab``."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--dir")
     parser.add_argument("--page", type=Path)

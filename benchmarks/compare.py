@@ -1,10 +1,10 @@
-"""Caveau against OpenBao on this machine: throughput, latency, memory and time to the first answer.
+"""Compare Caveau with OpenBao on this machine: throughput, latency, memory and time to the first response.
 
     python benchmarks/compare.py            # about ten minutes
     python benchmarks/compare.py --quick    # half a minute, for CI
 
-Both servers run at the same time on durable stores of their own and are loaded in turn, never
-together; README.md beside this file says what is measured and how.
+Both servers run at the same time, each on its own durable storage, and are loaded alternately, never together.
+README.md in this directory describes what is measured and how.
 """
 
 from __future__ import annotations
@@ -42,7 +42,9 @@ LUA = Path(__file__).parent / "wrk" / "load.lua"
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """One kind of request; spread over `KEYS` keys when `spread`, and otherwise with `more` bodies in turn."""
+    """One kind of request. With `spread` it is spread over `KEYS` keys; otherwise it cycles through `body` and
+    `extra_bodies`.
+    """
 
     name: str
     method: str
@@ -53,6 +55,7 @@ class Load:
     more: tuple[str, ...] = ()
 
     def arguments(self) -> list[str]:
+        """Return the arguments for the wrk Lua script."""
         keys = str(KEYS) if self.spread else "0"
         return [self.method, self.path, keys, *([self.body] if self.body else []), *self.more]
 
@@ -75,13 +78,13 @@ class Plan:
 
 
 FULL = Plan(rounds=5, seconds=5, cells=tuple((load, c) for load in LOADS for c in (1, MANY)))
-# The cells that have a target, in the shortest time that wrk can be told.
+# Only the cells that have a target, with the shortest duration that wrk accepts.
 QUICK = Plan(rounds=1, seconds=1, cells=((SEQUENTIAL_WRITE, 1), *((load, MANY) for load in LOADS)))
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One run of wrk: requests a second, latencies in microseconds."""
+    """The result of one wrk run: requests per second, and latencies in microseconds."""
 
     rate: float
     p50: float
@@ -90,7 +93,9 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A measure of both servers; `ratio` is Caveau to OpenBao and `target` its limit, where it has one."""
+    """One metric of both servers. `target` is the limit for `ratio` (Caveau to OpenBao), or for Caveau's value if
+    `absolute`.
+    """
 
     name: str
     unit: str
@@ -119,7 +124,7 @@ def prepare(server: Server) -> str:
     client.sys.enable_secrets_engine("kv", path="kv2", options={"version": "2"})
     client.sys.create_or_update_policy("bench", POLICY)
     deadline = time.monotonic() + 10
-    while True:  # a new KV v2 mount may answer 400 while it converts its storage
+    while True:  # a new KV v2 mount may return 400 while it upgrades its storage
         try:
             client.secrets.kv.v2.create_or_update_secret("app/0", SECRET, mount_point="kv2")
             break
@@ -134,8 +139,8 @@ def prepare(server: Server) -> str:
 
 
 def run(server: Server, token: str, load: Load, connections: int, seconds: int) -> Sample:
-    """Load one server with wrk; raises when a single request failed."""
-    done = subprocess.run(
+    """Load one server with wrk. Raises RuntimeError if any request failed."""
+    process = subprocess.run(
         [
             "wrk",
             "-t1",
@@ -155,19 +160,19 @@ def run(server: Server, token: str, load: Load, connections: int, seconds: int) 
         check=True,
         timeout=seconds + 60,
     )
-    result = json.loads(done.stderr.splitlines()[-1])
+    result = json.loads(process.stderr.splitlines()[-1])
     if any(result["errors"].values()) or not result["requests"]:
         raise RuntimeError(f"{server.name}: {load.name} at {connections} connections failed: {result}")
     return Sample(result["requests"] / result["seconds"], result["p50_us"], result["p99_us"])
 
 
 def alternating(servers: list[Server], round_: int) -> list[Server]:
-    """Who goes first changes every round, so that neither always finds the machine warm."""
+    """Return the servers in an order that alternates every round, so that neither always finds the machine warm."""
     return servers if round_ % 2 == 0 else servers[::-1]
 
 
 def measure(plan: Plan, directory: Path, products: Sequence[Product] = (CAVEAU, OPENBAO)) -> list[Row]:
-    """Run the whole plan on fresh stores under `directory`; the medians of its rounds."""
+    """Run the plan on fresh storage under `directory` and return the medians of its rounds."""
     with ExitStack() as cleanup:
         servers = [Server(product, directory / product.name) for product in products]
         for server in servers:
@@ -175,11 +180,11 @@ def measure(plan: Plan, directory: Path, products: Sequence[Product] = (CAVEAU, 
             server.start()
             server.initialise()
 
-        first: dict[str, list[float]] = {name: [] for name in NAMES}
+        startup_times: dict[str, list[float]] = {name: [] for name in NAMES}
         for round_ in range(plan.rounds):
             for server in alternating(servers, round_):
                 server.stop()
-                first[server.name].append(server.start())
+                startup_times[server.name].append(server.start())
         for server in servers:
             server.unseal()
         idle = {server.name: server.memory() for server in servers}
@@ -194,28 +199,35 @@ def measure(plan: Plan, directory: Path, products: Sequence[Product] = (CAVEAU, 
                     samples.setdefault((load.name, connections, server.name), []).append(sample)
         after = {server.name: server.memory() for server in servers}
 
-    def row(name: str, unit: str, values: dict[str, float], target: float | None = None, **how: bool) -> Row:
-        return Row(name, unit, values[CAVEAU.name], values[OPENBAO.name], target, **how)
+    def row(name: str, unit: str, values: dict[str, float], target: float | None = None, **options: bool) -> Row:
+        return Row(name, unit, values[CAVEAU.name], values[OPENBAO.name], target, **options)
 
-    rows = [row("first answer after exec", "ms", {n: median(first[n]) * 1000 for n in NAMES}, 400, absolute=True)]
+    rows = [
+        row("first answer after exec", "ms", {n: median(startup_times[n]) * 1000 for n in NAMES}, 400, absolute=True)
+    ]
     for load, connections in plan.cells:
-        where, many = f"{load.name}, {connections} conn", connections == MANY
-        of = {name: samples[load.name, connections, name] for name in NAMES}
+        label, concurrent = f"{load.name}, {connections} conn", connections == MANY
+        cell_samples = {name: samples[load.name, connections, name] for name in NAMES}
         rows += [
             row(
-                f"{where}: throughput",
+                f"{label}: throughput",
                 "req/s",
-                {n: median(s.rate for s in of[n]) for n in NAMES},
-                (4 if load.writes else 5) if many else None,
+                {n: median(s.rate for s in cell_samples[n]) for n in NAMES},
+                (4 if load.writes else 5) if concurrent else None,
                 at_least=True,
             ),
             row(
-                f"{where}: p50",
+                f"{label}: p50",
                 "ms",
-                {n: median(s.p50 for s in of[n]) / 1000 for n in NAMES},
-                0.4 if load is SEQUENTIAL_WRITE and not many else None,
+                {n: median(s.p50 for s in cell_samples[n]) / 1000 for n in NAMES},
+                0.4 if load is SEQUENTIAL_WRITE and not concurrent else None,
             ),
-            row(f"{where}: p99", "ms", {n: median(s.p99 for s in of[n]) / 1000 for n in NAMES}, 0.2 if many else None),
+            row(
+                f"{label}: p99",
+                "ms",
+                {n: median(s.p99 for s in cell_samples[n]) / 1000 for n in NAMES},
+                0.2 if concurrent else None,
+            ),
         ]
     for when, sizes, limit in (("idle", idle, None), ("after the load", after, 0.45)):
         for index, kind in enumerate(("PSS", "RSS")):
@@ -237,6 +249,7 @@ def table(rows: list[Row]) -> str:
 
 
 def progress(done: int, total: int) -> None:
+    """Print a progress indicator if stderr is a terminal."""
     if sys.stderr.isatty():
         print(f"\rcell {done + 1} of {total} ", end="", file=sys.stderr, flush=True)
 
@@ -250,7 +263,7 @@ def main() -> int:
     parser.add_argument("--audited", action="store_true", help="both servers write an audit log; targets do not apply")
     parser.add_argument("--workers", type=int, default=0, metavar="N", help="worker processes of Caveau")
     options = parser.parse_args()
-    products = [audited(each) if options.audited else each for each in (caveau(options.workers), OPENBAO)]
+    products = [audited(product) if options.audited else product for product in (caveau(options.workers), OPENBAO)]
     plan = QUICK if options.quick else FULL
 
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:

@@ -1,11 +1,11 @@
-"""Users of a PostgreSQL database: Caveau against OpenBao on this machine, as in compare.py.
+"""Compare how fast Caveau and OpenBao issue dynamic PostgreSQL credentials on this machine, as in compare.py.
 
     python benchmarks/databases.py            # about a minute
-    python benchmarks/databases.py --quick    # some seconds
+    python benchmarks/databases.py --quick    # a few seconds
 
-Both servers create users in the same PostgreSQL, which this program starts, with 16 connections from clients and the
-default number of connections to the database. It needs the programs of PostgreSQL. After each run, the users are
-removed, so that the next one begins with an equally small table of users.
+Both servers create users in the same PostgreSQL server, with 16 client connections and the default number of database
+connections. This script starts PostgreSQL, so its binaries must be installed. The users are dropped after each run, so
+that every run starts with an equally small table of roles.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def prepare(server: Server, postgresql: Cluster) -> None:
 
 
 def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
-    """The medians of the rounds, on fresh stores under ``directory``."""
+    """Run the benchmark on fresh storage under ``directory`` and return the medians of the rounds."""
     with ExitStack() as cleanup:
         postgresql = cleanup.enter_context(cluster(str(directory)))
         servers = [Server(product, directory / product.name) for product in (CAVEAU, OPENBAO)]

@@ -1,4 +1,4 @@
-"""What the benchmarks of single engines share: the command line, and reads beside other work."""
+"""Shared code of the secrets engine benchmarks: the command line, and read latency under background work."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from servers import Server
 Plan = TypeVar("Plan")
 
 READ = Load("KV v2 read", "GET", "/v1/kv/data/app", spread=False)
-CALM = 2.0  # times its usual value, at most, is the p99 of reads beside other work
+CALM = 2.0  # p99 of reads under background work, relative to idle
 
 
 def prepare_reads(server: Server) -> None:
@@ -27,7 +27,9 @@ def prepare_reads(server: Server) -> None:
 
 @contextmanager
 def repeating(work: Callable[[], object]) -> Iterator[None]:
-    """One client that does ``work`` again and again. Raises RuntimeError if it failed."""
+    """Call ``work`` repeatedly in a thread for the duration of the block. Raises RuntimeError if it failed or never
+    completed.
+    """
     stop = threading.Event()
     done = []
 
@@ -50,7 +52,9 @@ def repeating(work: Callable[[], object]) -> Iterator[None]:
 
 
 def calm(idle: list[float], busy: list[float], work: str) -> list[Row]:
-    """The rows for the p99 of reads, in microseconds by product: alone, and beside ``work``."""
+    """Return the rows that compare the p99 of reads when idle and during ``work``. The inputs are microseconds per
+    product.
+    """
     slower = [during / before for during, before in zip(busy, idle, strict=True)]
     return [
         Row(f"{READ.name}, {MANY} conn: p99", "ms", *(us / 1000 for us in idle)),
@@ -60,7 +64,7 @@ def calm(idle: list[float], busy: list[float], work: str) -> list[Row]:
 
 
 def main(name: str, measure: Callable[[Plan, Path, int], list[Row]], full: Plan, quick: Plan, workers: int) -> int:
-    """Run ``measure(plan, directory, workers)`` and print its rows. ``workers``: the default of ``--workers``."""
+    """Run ``measure(plan, directory, workers)`` and print its rows. ``workers`` is the default of ``--workers``."""
     parser = argparse.ArgumentParser(description=f"Compare the {name} engines of Caveau and OpenBao on this machine.")
     parser.add_argument("--quick", action="store_true", help="a short run, with less reliable figures")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")

@@ -1,19 +1,20 @@
-"""A cluster of three that holds a gigabyte: what its clients notice while the whole of it is copied, cut, sent,
-checked and replaced.
+"""Measure client latency on a three-node cluster that holds a gigabyte, during snapshots, log compaction, a join and a
+restore.
 
     python benchmarks/gigabyte.py                  # 1 GB, about ten minutes; 10 GB of disk
     python benchmarks/gigabyte.py --size 64        # 64 MB
-    python benchmarks/gigabyte.py --keep DIR       # fill a cluster in DIR, or go on with the one that is there
+    python benchmarks/gigabyte.py --keep DIR       # fill a cluster in DIR, or reuse the one that is there
 
-Three ``caveau server`` on storage "raft" are filled with values of 4 and 64 KiB. Then a process of its own reads random
-secrets on the leader and on a standby, and writes, 50 of each a second, and times each answer, while one after the
-other is done to the cluster what has to do with all of its data. For each it prints how long that took, the most memory
-that each node had meanwhile, its children included, and the p50, p99 and longest time of an answer.
+Three ``caveau server`` processes with "raft" storage are filled with values of 4 and 64 KiB. A separate process then
+reads random secrets from the leader and a standby, and writes, each 50 times per second, and times every response.
+Meanwhile, the operations that involve the whole data set run one after another. For each, the script prints its
+duration, the peak memory of each node including its children, and the p50, p99 and maximum latency.
 
-It prints the same of two things that are the machine's: how late a thread is that only sleeps, and a sync of 4 KiB.
+It prints the same statistics for two properties of the machine: the scheduling delay of an idle thread, and a 4 KiB
+sync.
 
-It exits with 1 if a client waited for longer than 200 ms, or a node had more than 200 MB. Only a restore may answer
-with errors, while one state takes the place of the other; for how long is printed, and held to the same 200 ms.
+It exits with 1 if a client waited longer than 200 ms or a node used more than 200 MB. Only a restore may cause errors,
+while the state is being replaced. That interval is printed and has the same 200 ms limit.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ _WORTH_TELLING_S = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """One thing that was done. ``rss``: MB at most, by node."""
+    """The measurements of one operation. ``rss`` is the peak memory in MB, by node."""
 
     name: str
     seconds: float
@@ -57,6 +58,7 @@ class Phase:
     may_fail: bool = False
 
     def missed(self) -> Iterator[str]:
+        """Yield a message for each target that this phase missed."""
         for kind, times in self.times.items():
             if kind in MACHINE:
                 continue
@@ -64,13 +66,13 @@ class Phase:
                 yield f"{self.name}: {kind} waited {times.longest * 1000:.0f} ms"
             if times.away > STALL_S or (times.errors and not self.may_fail):
                 yield f"{self.name}: {times.errors} errors of {kind} in {times.away * 1000:.0f} ms"
-        for node, most in self.rss.items():
-            if most > RSS_MB:
-                yield f"{self.name}: {node} had {most:.0f} MB"
+        for node, peak in self.rss.items():
+            if peak > RSS_MB:
+                yield f"{self.name}: {node} had {peak:.0f} MB"
 
     def __str__(self) -> str:
         speed = f"  {self.size / self.seconds / 1e6:.0f} MB/s" if self.size else ""
-        memory = "  ".join(f"{node} {most:.0f}" for node, most in self.rss.items())
+        memory = "  ".join(f"{node} {peak:.0f}" for node, peak in self.rss.items())
         lines = [f"{self.name}: {self.seconds:.2f} s{speed}  {self.note}".rstrip(), f"    MB: {memory}"]
         for kind, t in self.times.items():
             errors = f"  {t.errors} errors within {t.away * 1000:.0f} ms" if t.errors else ""
@@ -83,13 +85,16 @@ class Phase:
 
 @dataclass(slots=True)
 class Run:
+    """One run of the benchmark, and the phases measured so far."""
+
     cluster: Cluster
-    seconds: float  # of what has no length of its own; a tenth of it is watched after each phase
+    seconds: float  # length of the idle phase; probing continues for a tenth of it after each phase
     phases: list[Phase] = field(default_factory=list)
 
     def phase(
         self, name: str, act: Callable[[], str | None], size: int = 0, may_fail: bool = False, probed: bool = True
     ) -> None:
+        """Run ``act`` while measuring latency and memory, then record and print the result."""
         leader = self.cluster.leader()
         standby = self.cluster.standby()
         ports = {"leader": leader.port, "standby": standby.port, "write": leader.port}
@@ -101,7 +106,7 @@ class Run:
                 began = time.monotonic()
                 note = act()
                 ended = time.monotonic()
-                time.sleep(self.seconds / 10 if probe else 0.0)  # what it leaves behind counts too
+                time.sleep(self.seconds / 10 if probe else 0.0)  # the after-effects count too
             last = time.monotonic()
         finally:
             if probe is not None:
@@ -109,9 +114,9 @@ class Run:
         times = (
             {kind: Times.of(probe.between(kind, began, last), began) for kind in (*KINDS, *MACHINE)} if probe else {}
         )
-        done = Phase(name, ended - began, size, memory.most, times, note or "", may_fail)
-        self.phases.append(done)
-        print(done, flush=True)
+        phase = Phase(name, ended - began, size, memory.most, times, note or "", may_fail)
+        self.phases.append(phase)
+        print(phase, flush=True)
         if probe and self.cluster.watched:
             for kind in KINDS:
                 for sample in probe.between(kind, began, last):
@@ -119,53 +124,57 @@ class Run:
                         self._explain(kind, sample[0], sample[1], began)
 
     def _explain(self, kind: str, start: float, took: float, began: float) -> None:
-        """What the nodes noted while a request waited."""
+        """Print the stalls that the nodes logged while a slow request was in flight."""
         print(f"    {kind} waited {took * 1000:.0f} ms at {start - began:.1f} s:")
         for node, server in self.cluster.nodes.items():
             for line in (server.directory / "waits").read_text().splitlines():
-                since, length, what = line.split(" ", 2)
+                since, length, description = line.split(" ", 2)
                 if float(since) < start + took and float(since) + float(length) > start:
-                    print(f"        {node} {(float(since) - start) * 1000:+5.0f} {float(length) * 1000:5.0f} ms {what}")
+                    print(
+                        f"        {node} {(float(since) - start) * 1000:+5.0f} {float(length) * 1000:5.0f} ms "
+                        f"{description}"
+                    )
 
     def all(self, only: set[str] | None = None) -> None:
-        cluster, folder = self.cluster, self.cluster.folder
+        """Run all phases, or those named in ``only``."""
+        cluster, directory = self.cluster, self.cluster.folder
         size = cluster.size()
-        saved = folder / "saved.snap"
+        saved = directory / "saved.snap"
 
-        def wanted(name: str) -> bool:
+        def is_selected(name: str) -> bool:
             return only is None or name in only
 
-        if wanted("idle"):
+        if is_selected("idle"):
             self.phase("idle", lambda: time.sleep(self.seconds))
-        if wanted("save"):
+        if is_selected("save"):
             saved.unlink(missing_ok=True)
             self.phase("snapshot saved", lambda: cluster.save_snapshot(saved), size)
-        if wanted("compaction"):
+        if is_selected("compaction"):
             self.phase("log cut", self._compaction)
-        if wanted("join"):
+        if is_selected("join"):
             self.phase("new node", self._join, size)
             self._leave()
-        if wanted("schedule"):
+        if is_selected("schedule"):
             self.phase("scheduled snapshot", self._schedule, size)
-        if wanted("restore"):
+        if is_selected("restore"):
             cluster.ask("POST", "kv/data/late", {"data": {"value": "late"}})
             self.phase("restore", lambda: cluster.restore_snapshot(saved, cluster.leader()), size, may_fail=True)
             self._check_all()
-        if wanted("new"):
+        if is_selected("new"):
             self._new_cluster(saved, size)
-        if wanted("restart"):
+        if is_selected("restart"):
             self.phase("restart", self._restart, size)
 
     def _check_all(self) -> None:
-        """Every node has the same, and nothing that is newer than the snapshot."""
+        """Assert that all nodes hold the same data, and nothing newer than the snapshot."""
         for number in random.sample(range(self.cluster.secrets), min(20, self.cluster.secrets)):
-            found = {self.cluster.read(number, node) for node in self.cluster.nodes.values()}
-            assert len(found) == 1, f"nodes differ in {name(number)}"
+            values = {self.cluster.read(number, node) for node in self.cluster.nodes.values()}
+            assert len(values) == 1, f"nodes differ in {name(number)}"
         for node in self.cluster.nodes.values():
             assert self.cluster.request(node, "GET", "kv/data/late")[0] == 404, f"{node.name} was not restored"
 
     def _compaction(self) -> str:
-        """Write what is several times as long as the log may be, at a moderate pace."""
+        """Trigger log compaction by writing several times the maximum log size, at a moderate rate."""
         cluster = self.cluster
         size = min(cluster.size() // 2, 128 << 20)
         asyncio.run(cluster.write(size, side_by_side=4, pause=0.02))
@@ -174,6 +183,7 @@ class Run:
         return f"{size / 1e6:.0f} MB written, {longest / 1e6:.0f} MB of log left"
 
     def _join(self) -> str:
+        """Join a fourth node, wait until it is a voter, and verify its data."""
         cluster = self.cluster
         began = time.monotonic()
         new = cluster.join("n3")
@@ -188,6 +198,7 @@ class Run:
         return any(server["node_id"] == node and server["voter"] for server in servers)
 
     def _leave(self) -> None:
+        """Remove the fourth node and delete its data."""
         cluster = self.cluster
         cluster.ask("POST", "sys/storage/raft/remove-peer", {"server_id": "n3"})
         node = cluster.nodes.pop("n3")
@@ -195,31 +206,33 @@ class Run:
         shutil.rmtree(node.directory)
 
     def _schedule(self) -> str:
+        """Configure an automated snapshot and wait until it has been written."""
         cluster = self.cluster
-        place = cluster.folder / "scheduled"
-        config = {"storage_type": "local", "path_prefix": str(place), "interval": "24h", "retain": 1}
+        snapshot_dir = cluster.folder / "scheduled"
+        config = {"storage_type": "local", "path_prefix": str(snapshot_dir), "interval": "24h", "retain": 1}
         cluster.ask("POST", "sys/storage/raft/snapshot-auto/config/giga", config)
 
-        def over() -> bool:
+        def is_finished() -> bool:
             status = cluster.ask("GET", "sys/storage/raft/snapshot-auto/status/giga")["data"]
             if status["last_snapshot_error"] not in ("", "n/a"):
                 raise RuntimeError(status["last_snapshot_error"])
             return status["last_good_snapshot"] not in ("", "n/a", None, 0)
 
-        until(over, "the scheduled snapshot")
+        until(is_finished, "the scheduled snapshot")
         cluster.ask("DELETE", "sys/storage/raft/snapshot-auto/config/giga")
-        made = sum(file.stat().st_size for file in place.glob("*.snap"))
-        for file in place.glob("*.snap"):
+        size = sum(file.stat().st_size for file in snapshot_dir.glob("*.snap"))
+        for file in snapshot_dir.glob("*.snap"):
             remove(file)
-        return f"{made / 1e6:.0f} MB of file"
+        return f"{size / 1e6:.0f} MB of file"
 
     def _new_cluster(self, saved: Path, size: int) -> None:
+        """Measure restoring the snapshot into a new single-node cluster."""
         cluster = self.cluster
-        folder = cluster.folder / "new"
-        folder.mkdir()
-        fresh = Cluster(folder)
+        directory = cluster.folder / "new"
+        directory.mkdir()
+        fresh = Cluster(directory)
         fresh.key, fresh.token, fresh.secrets = cluster.key, "", cluster.secrets
-        node = fresh.nodes["n0"] = new_node(folder, "n0")
+        node = fresh.nodes["n0"] = new_node(directory, "n0")
         try:
             node.start()
             with Memory(fresh.nodes) as memory:
@@ -231,25 +244,26 @@ class Run:
                 fresh.leader()
                 assert fresh.read(0, node)
                 ended = time.monotonic()
-            done = Phase("restore into a new cluster", restored, size, memory.most, {},
+            phase = Phase("restore into a new cluster", restored, size, memory.most, {},
                          f"it served {(ended - began - restored) * 1000:.0f} ms later")  # fmt: skip
-            self.phases.append(done)
-            print(done, flush=True)
+            self.phases.append(phase)
+            print(phase, flush=True)
         finally:
             fresh.stop()
-            shutil.rmtree(folder)
+            shutil.rmtree(directory)
 
     def _restart(self) -> str:
+        """Restart the node that the prober does not use, and report how long it takes to serve again."""
         cluster = self.cluster
         busy = {id(cluster.standby()), id(cluster.leader())}
         node = next(node for node in cluster.nodes.values() if id(node) not in busy)
         node.stop()
         began = time.monotonic()
         node.start()
-        answered = time.monotonic() - began
+        startup_seconds = time.monotonic() - began
         cluster.unseal(node)
         until(lambda: cluster.request(node, "GET", f"kv/data/{name(0)}")[0] == 200, "it reads")
-        return f"it answered after {answered:.2f} s and served after {time.monotonic() - began:.2f} s"
+        return f"it answered after {startup_seconds:.2f} s and served after {time.monotonic() - began:.2f} s"
 
 
 def main() -> int:
@@ -263,13 +277,13 @@ def main() -> int:
     args = parser.parse_args()
     with contextlib.ExitStack() as stack:
         if args.keep is None:
-            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="caveau-giga-", dir=args.dir)))
+            directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="caveau-giga-", dir=args.dir)))
         else:
-            folder = args.keep
-            folder.mkdir(parents=True, exist_ok=True)
-        cluster = Cluster(folder, watched=args.explain)
+            directory = args.keep
+            directory.mkdir(parents=True, exist_ok=True)
+        cluster = Cluster(directory, watched=args.explain)
         stack.callback(cluster.stop)
-        if (folder / "cluster.json").exists():
+        if (directory / "cluster.json").exists():
             cluster.load()
         else:
             began = time.monotonic()

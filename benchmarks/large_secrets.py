@@ -1,9 +1,9 @@
-"""How much memory a server needs while a client writes many large secrets, one after the other.
+"""Measure a server's memory use while a client writes many large secrets sequentially.
 
-    python benchmarks/large_secrets.py              # 1,200 of 1 MB and 3,000 of 100 kB, some minutes
+    python benchmarks/large_secrets.py              # 1,200 of 1 MB and 3,000 of 100 kB, a few minutes
     python benchmarks/large_secrets.py --quick      # a tenth of them
 
-The first figure is the highest memory of the process, and the second what it has at the end without the pages of files.
+The first figure is the peak RSS of the process. The second is its anonymous RSS at the end.
 """
 
 from __future__ import annotations
@@ -19,25 +19,26 @@ from compare import prepare
 from servers import CAVEAU, OPENBAO, Server, audited
 
 PRODUCTS = tuple(map(audited, (CAVEAU, replace(CAVEAU, name="caveau, raft", config=OPENBAO.config), OPENBAO)))
-SECRETS = ((1200, 1_000_000), (3000, 100_000))  # how many, and their size in bytes
-MOST = 300  # MB
+SECRETS = ((1200, 1_000_000), (3000, 100_000))  # count, and size in bytes
+MOST = 300
 
 
 def memory(server: Server) -> tuple[int, int]:
-    """The highest RSS, and the current one without the pages of files, in MB."""
+    """Return the peak RSS and the current anonymous RSS, in MB."""
     status = dict(line.split(":", 1) for line in Path(f"/proc/{server.pid}/status").read_text().splitlines())
     highest, current = (int(status[name].split()[0]) * 1024 // 1_000_000 for name in ("VmHWM", "RssAnon"))
     return highest, current
 
 
 def measure(server: Server, count: int, size: int) -> tuple[int, int]:
+    """Start the server, write ``count`` secrets of ``size`` bytes, and return its peak and current memory in MB."""
     server.start()
     server.initialise()
     server.unseal()
     prepare(server)
-    busy = Busy(server)
+    client = Busy(server)
     for number in range(count):
-        busy.ask("POST", f"kv2/data/{number}", {"data": {"text": f"{number:010}" * (size // 10)}})
+        client.ask("POST", f"kv2/data/{number}", {"data": {"text": f"{number:010}" * (size // 10)}})
     return memory(server)
 
 
@@ -54,11 +55,11 @@ def main() -> int:
             with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
                 server = Server(product, Path(directory) / "server")
                 try:
-                    highest, own = measure(server, count, size)
+                    highest, current = measure(server, count, size)
                 finally:
                     server.stop()
             missed = missed or (product.name != OPENBAO.name and highest > MOST)
-            print(f"{count} of {size // 1000} kB   {product.name:14} {highest:5} MB   {own:5} MB", flush=True)
+            print(f"{count} of {size // 1000} kB   {product.name:14} {highest:5} MB   {current:5} MB", flush=True)
     return 1 if missed and options.check else 0
 
 

@@ -1,11 +1,11 @@
-"""A store of a million leases: how fast the server opens it, how much memory it takes, and what it costs to revoke.
+"""Measure a server with a million leases: unseal time, memory use and the cost of revocation.
 
-    python benchmarks/leases.py            # 1,000,000 leases, about five minutes, most of them to fill the store
+    python benchmarks/leases.py            # 1,000,000 leases, about five minutes, mostly to fill the storage
     python benchmarks/leases.py --quick    # 20,000 leases, half a minute
 
-The store is filled through the server's own code, many leases in a transaction. Then a server is started on it as a
-user would, with an engine of this file as a plugin. Reads of a KV v2 secret, one at a time on one connection, are
-timed first while nothing is due, and then while leases end at the pace that the server sets itself.
+The storage is filled through the server's own code, with many leases per transaction. A server is then started
+normally, with the engine in this file as a plugin. Sequential KV v2 reads on one connection are timed first while no
+lease is due, and then while expired leases are revoked at the server's own pace.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from servers import CAVEAU, Server
 
 TYPE = "lease-bench"
 OPEN_S, RSS_MB, RATE, SLOWER = 5.0, 200, 1000, 2.0
-_A_TIME, _SIDE_BY_SIDE = 500, 8  # leases in a transaction of the filling, and such transactions at once
+_A_TIME, _SIDE_BY_SIDE = 500, 8  # used while filling the storage
 _PLUGIN = {
     "lease_bench-1.dist-info/METADATA": "Metadata-Version: 2.1\nName: lease-bench\nVersion: 1\n",
     "lease_bench-1.dist-info/entry_points.txt": f"[caveau.engines]\n{TYPE} = lease_bench:Ending\n",
@@ -43,13 +43,13 @@ _PLUGIN = {
 
 
 class Ending(Engine):
-    """Counts the leases that it is told to revoke."""
+    """Counts the leases that it revokes."""
 
     revoked = 0
 
     @read("revoked")
     async def count(self, req: Request, p: NoParams) -> dict[str, int]:
-        """Tell how many were revoked."""
+        """Return the number of revoked leases."""
         return {"revoked": self.revoked}
 
     @revoke("bench")
@@ -59,7 +59,9 @@ class Ending(Engine):
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """``p99``: milliseconds of a KV v2 read, while nothing and while much is due. ``rate``: revocations a second."""
+    """The results. The ``p99`` fields are KV v2 read latencies in ms, before and during mass expiry. ``rate`` is
+    revocations per second.
+    """
 
     leases: int
     fill_s: float
@@ -71,7 +73,7 @@ class Figures:
     p99_during: float
 
     def missed(self) -> list[str]:
-        """Which targets are not met."""
+        """Return the descriptions of the missed targets."""
         return [
             text
             for text, met in (
@@ -85,7 +87,7 @@ class Figures:
 
 
 def plug_in(directory: Path) -> None:
-    """Let servers that are started from now on find the engine of this file."""
+    """Install the engine in this file as a plugin for servers that are started from now on."""
     for name, text in _PLUGIN.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
         (directory / name).write_text(text)
@@ -94,8 +96,10 @@ def plug_in(directory: Path) -> None:
 
 
 async def fill(data: Path, key: str, root: str, leases: int, due: int, pause: float) -> float:
-    """Give ``leases`` leases of the root token, for a month each but the last ``due`` of them. When these end,
-    ``pause`` seconds or more from now on: seconds since the epoch."""
+    """Create ``leases`` leases for the root token. All last about a month, except for the last ``due`` of them.
+
+    Returns the Unix time at which those expire, which is at least ``pause`` seconds from now.
+    """
     store = SqliteStore(data)
     await store.open()
     core = Core(ServerConfig(), store, ShamirSeal())
@@ -128,29 +132,33 @@ async def fill(data: Path, key: str, root: str, leases: int, due: int, pause: fl
 
 
 class Client:
-    """One connection; ``read`` gives the answer's data and how many milliseconds it took."""
+    """An API client with a single connection."""
 
     def __init__(self, server: Server) -> None:
         self._connection = http.client.HTTPConnection("127.0.0.1", server.port, timeout=30)
         self._headers = {"X-Vault-Token": server.client.token}
 
     def read(self, path: str) -> tuple[dict[str, Any], float]:
+        """Return the data at ``path`` and the request's duration in milliseconds."""
         began = time.perf_counter()
         self._connection.request("GET", f"/v1/{path}", headers=self._headers)
-        answer = self._connection.getresponse()
-        body = answer.read()
+        response = self._connection.getresponse()
+        body = response.read()
         took = (time.perf_counter() - began) * 1000
-        if answer.status != 200:
-            raise RuntimeError(f"{path}: {answer.status} {body[:200]!r}")
-        found: dict[str, Any] = json.loads(body)["data"]
-        return found, took
+        if response.status != 200:
+            raise RuntimeError(f"{path}: {response.status} {body[:200]!r}")
+        data: dict[str, Any] = json.loads(body)["data"]
+        return data, took
 
-    def p99(self, path: str, more: Callable[[], bool]) -> float:
-        """Of reads of ``path`` for as long as ``more()`` holds, some hundreds a second: the median of the p99 of every
-        second. A neighbour that takes the processor away for a moment makes one second slow and not the result."""
+    def p99(self, path: str, keep_going: Callable[[], bool]) -> float:
+        """Read ``path`` a few hundred times per second while ``keep_going()`` is true, and return the median of the
+        per-second p99.
+
+        With the median, a process that briefly takes the CPU spoils one second and not the whole result.
+        """
         seconds: list[list[float]] = [[]]
         ends = time.perf_counter() + 1
-        while more():
+        while keep_going():
             if time.perf_counter() > ends:
                 seconds.append([])
                 ends += 1
@@ -188,16 +196,16 @@ def measure(leases: int, due: int, seconds: float, directory: Path) -> Figures:
         while not (start := client.read("leases/revoked")[0]["revoked"]):
             time.sleep(0.01)
         began, done = time.perf_counter(), start
-        asked = began
+        polled_at = began
 
         def working() -> bool:
-            nonlocal done, asked
-            if time.perf_counter() - asked > 0.5:
-                done, asked = client.read("leases/revoked")[0]["revoked"], time.perf_counter()
+            nonlocal done, polled_at
+            if time.perf_counter() - polled_at > 0.5:
+                done, polled_at = client.read("leases/revoked")[0]["revoked"], time.perf_counter()
             return done < due
 
         during = client.p99("kv/data/app", working)
-        rate = (done - start) / (asked - began)
+        rate = (done - start) / (polled_at - began)
         rss_end = server.memory()[1] / 1e6
     finally:
         server.stop()

@@ -1,12 +1,12 @@
-"""Logins a second: Caveau against OpenBao on this machine, as in compare.py.
+"""Compare the login throughput of Caveau and OpenBao on this machine, as in compare.py.
 
     python benchmarks/logins.py            # about four minutes
     python benchmarks/logins.py --quick    # half a minute
     python benchmarks/logins.py --pods 1000
 
-AppRole with a secret id of unlimited uses, for service and for batch tokens (with a counted one, OpenBao refuses
-nearly all of 32 logins at a time), and JSON web tokens of 100 users. Rounds, stores and fairness are those of
-compare.py. With --pods, so many pods log in to Caveau by Kubernetes at the same moment instead.
+It measures AppRole logins for service and batch tokens, and JWT logins of 100 users. The secret ID has unlimited uses,
+because with a use limit OpenBao rejects nearly all of 32 concurrent logins. Rounds, storage and fairness are as in
+compare.py. With --pods, that many pods instead log in to Caveau concurrently with the Kubernetes auth method.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ USERS = 100
 
 
 def prepare(server: Server) -> dict[str, Load]:
-    """Enable the methods; the loads by name, which hold the ids that this server has given."""
+    """Enable the auth methods and return the loads by name. The loads contain IDs that this server issued."""
     client = server.client
     client.sys.enable_auth_method("approle")
     client.sys.create_or_update_policy("bench", 'path "kv/*" { capabilities = ["read"] }')
@@ -65,7 +65,7 @@ def prepare(server: Server) -> dict[str, Load]:
 
 @cache
 def signed(algorithm: str) -> tuple[str, tuple[str, ...]]:
-    """A public key in PEM, and the bodies of logins with tokens of different users."""
+    """Return a PEM public key and login request bodies with signed JWTs for different users."""
     key = rsa.generate_private_key(65537, 2048) if algorithm == "RS256" else ec.generate_private_key(ec.SECP256R1())
     form = serialization.PublicFormat.SubjectPublicKeyInfo
     public = key.public_key().public_bytes(serialization.Encoding.PEM, form).decode()
@@ -79,7 +79,7 @@ def signed(algorithm: str) -> tuple[str, tuple[str, ...]]:
 
 
 async def pods(number: int, directory: Path) -> str:
-    """Let so many pods log in at once. Returns what they noticed. Raises RuntimeError if one was refused."""
+    """Log in ``number`` pods concurrently and return a latency summary. Raises RuntimeError if a login fails."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     server = Server(CAVEAU, directory)
@@ -100,9 +100,9 @@ async def pods(number: int, directory: Path) -> str:
         url, began, waited = f"{server.address}/v1/auth/kubernetes/login", time.perf_counter(), list[float]()
 
         async def login(session: aiohttp.ClientSession, token: str) -> None:
-            async with session.post(url, json={"role": "pod", "jwt": token}) as answer:
-                if answer.status != 200:
-                    raise RuntimeError(f"a pod was refused: {answer.status} {await answer.text()}")
+            async with session.post(url, json={"role": "pod", "jwt": token}) as response:
+                if response.status != 200:
+                    raise RuntimeError(f"a pod was refused: {response.status} {await response.text()}")
             waited.append(time.perf_counter() - began)
 
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
@@ -111,7 +111,7 @@ async def pods(number: int, directory: Path) -> str:
 
 
 def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
-    """The medians of the rounds, on fresh stores under ``directory``."""
+    """Run the benchmark on fresh storage under ``directory`` and return the medians of the rounds."""
     with ExitStack() as cleanup:
         servers = [Server(product, directory / product.name) for product in (CAVEAU, OPENBAO)]
         for server in servers:

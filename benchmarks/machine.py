@@ -1,4 +1,4 @@
-"""What a reader needs to compare two runs."""
+"""Describes the machine, so that benchmark runs can be compared."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ with extra("benchmarks", "a benchmark"):
 
 
 def machine(directory: Path) -> dict[str, str | int | float]:
-    """``directory``: where the stores are."""
+    """Return the CPU, software versions and load of this machine, and the file system of ``directory``."""
     cpus = [line for line in Path("/proc/cpuinfo").read_text().splitlines() if line.startswith("model name")]
     return {
         "cpu": cpus[0].partition(":")[2].strip() if cpus else platform.machine(),
@@ -28,7 +28,7 @@ def machine(directory: Path) -> dict[str, str | int | float]:
 
 
 def stolen_seconds() -> float:
-    """How long each processor of a virtual machine has waited for its host since it was started, on average."""
+    """Return the average CPU steal time per core since boot, in seconds."""
     steal = Path("/proc/stat").read_text().split(maxsplit=9)[8]
     return int(steal) / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
 

@@ -1,4 +1,4 @@
-"""Three nodes with data in them, and what can be done to all of it."""
+"""A three-node Raft cluster for benchmarks, with operations on its whole data set."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ WATCHED = Path(__file__).with_name("watched.py")
 _PATIENCE = 900.0
 
 
-def _command(folder: Path, node: str, watched: bool) -> tuple[str, ...]:
-    """``watched``: it notes in the file ``waits`` what holds it up."""
-    program, *rest = CAVEAU.command
-    return (program, str(WATCHED), str(folder / node / "waits"), rest[-1]) if watched else CAVEAU.command
+def _command(directory: Path, node: str, watched: bool) -> tuple[str, ...]:
+    """Return a node's command line. If ``watched``, the node logs its stalls to the file ``waits``."""
+    binary, *rest = CAVEAU.command
+    return (binary, str(WATCHED), str(directory / node / "waits"), rest[-1]) if watched else CAVEAU.command
 
 
-def _product(folder: Path, node: str, leader: int | None, cluster: int, watched: bool) -> Product:
+def _product(directory: Path, node: str, leader: int | None, cluster: int, watched: bool) -> Product:
     def config(data: Path, port: int) -> str:
         join = f'  retry_join {{\n    leader_api_addr = "http://127.0.0.1:{leader}"\n  }}\n' if leader else ""
         return (
@@ -46,23 +46,24 @@ def _product(folder: Path, node: str, leader: int | None, cluster: int, watched:
             "  tls_disable = true\n}\n"
         )
 
-    return Product(f"caveau {node}", _command(folder, node, watched), config)
+    return Product(f"caveau {node}", _command(directory, node, watched), config)
 
 
-def new_node(folder: Path, node: str, leader: Server | None = None, *, watched: bool = False) -> Server:
-    return Server(_product(folder, node, leader.port if leader else None, free_port(), watched), folder / node)
+def new_node(directory: Path, node: str, leader: Server | None = None, *, watched: bool = False) -> Server:
+    return Server(_product(directory, node, leader.port if leader else None, free_port(), watched), directory / node)
 
 
-def until(condition: Callable[[], bool], what: str) -> None:
-    ends = time.monotonic() + _PATIENCE
+def until(condition: Callable[[], bool], description: str) -> None:
+    """Poll until ``condition()`` is true. Raises TimeoutError with ``description`` when the timeout expires."""
+    deadline = time.monotonic() + _PATIENCE
     while not condition():
-        if time.monotonic() > ends:
-            raise TimeoutError(what)
+        if time.monotonic() > deadline:
+            raise TimeoutError(description)
         time.sleep(0.02)
 
 
 class Cluster:
-    """Three nodes, or however many are there."""
+    """A Raft cluster of Caveau processes, initially three."""
 
     def __init__(self, folder: Path, *, watched: bool = False) -> None:
         self.folder = folder
@@ -90,11 +91,11 @@ class Cluster:
         return new
 
     def unseal(self, node: Server) -> None:
-        """A node knows its cluster, and then is unsealed; done when it serves."""
+        """Unseal a node, retrying until it has joined the cluster, and wait until it serves requests."""
 
         def unsealed() -> bool:
-            status, answer = self.request(node, "PUT", "sys/unseal", {"key": self.key})
-            return status == 200 and not answer["sealed"]
+            status, response = self.request(node, "PUT", "sys/unseal", {"key": self.key})
+            return status == 200 and not response["sealed"]
 
         until(unsealed, f"{node.name} is unsealed")
         health = "sys/health?standbyok=true&perfstandbyok=true"
@@ -105,15 +106,16 @@ class Cluster:
             node.stop()
 
     def save(self) -> None:
-        """How to find it again."""
-        about = {"key": self.key, "token": self.token, "secrets": self.secrets,
+        """Write the unseal key, token and ports to ``cluster.json``, for ``load``."""
+        state = {"key": self.key, "token": self.token, "secrets": self.secrets,
                  "ports": {node: server.port for node, server in self.nodes.items()}}  # fmt: skip
-        (self.folder / "cluster.json").write_text(json.dumps(about))
+        (self.folder / "cluster.json").write_text(json.dumps(state))
 
     def load(self) -> None:
-        about = json.loads((self.folder / "cluster.json").read_text())
-        self.key, self.token, self.secrets = about["key"], about["token"], about["secrets"]
-        for node, port in about["ports"].items():
+        """Start and unseal the cluster that ``save`` recorded."""
+        state = json.loads((self.folder / "cluster.json").read_text())
+        self.key, self.token, self.secrets = state["key"], state["token"], state["secrets"]
+        for node, port in state["ports"].items():
             server = Server.__new__(Server)
             server.product = _product(self.folder, node, None, 0, self.watched)
             server.directory, server.port = self.folder / node, port
@@ -127,66 +129,69 @@ class Cluster:
             thread.join()
 
     def leader(self) -> Server:
-        found: list[Server] = []
+        """Wait until exactly one node is the leader, and return it."""
+        leaders: list[Server] = []
 
-        def leads() -> bool:
-            found[:] = [
+        def has_one_leader() -> bool:
+            leaders[:] = [
                 node
                 for node in self.nodes.values()
                 if (self.request(node, "GET", "sys/leader")[1] or {}).get("is_self")
             ]
-            return len(found) == 1
+            return len(leaders) == 1
 
-        until(leads, "one leads")
-        return found[0]
+        until(has_one_leader, "one leads")
+        return leaders[0]
 
     def standby(self) -> Server:
         leader = self.leader()
         return next(node for node in self.nodes.values() if node is not leader)
 
     def ask(self, method: str, path: str, body: Any = None, node: Server | None = None) -> Any:
-        status, answer = self.request(node or self.leader(), method, path, body)
+        """Send a request to ``node`` or the leader and return the body. Raises RuntimeError for an error status."""
+        status, response = self.request(node or self.leader(), method, path, body)
         if status >= 400:
-            raise RuntimeError(f"{path}: {status} {answer}")
-        return answer
+            raise RuntimeError(f"{path}: {status} {response}")
+        return response
 
     def request(self, node: Server, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+        """Send a request and return its status and JSON body. The status is 0 if the connection failed."""
         connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=_PATIENCE)
         try:
             connection.request(
                 method, f"/v1/{path}", body=None if body is None else json.dumps(body),
                 headers={"X-Vault-Token": self.token} if self.token else {},
             )  # fmt: skip
-            answer = connection.getresponse()
-            raw = answer.read()
-            return answer.status, json.loads(raw) if raw else None
+            response = connection.getresponse()
+            raw = response.read()
+            return response.status, json.loads(raw) if raw else None
         except (OSError, http.client.HTTPException):
             return 0, None
         finally:
             connection.close()
 
-    # With all of the data
+    # Operations on the whole data set
 
     def fill(self, size: int) -> None:
-        """Until the values are ``size`` bytes: for every big one there are five small ones."""
+        """Write ``size`` bytes of values, five small ones for each big one."""
         self.secrets = asyncio.run(self.write(size, side_by_side=32))
 
     async def write(self, size: int, *, side_by_side: int, pause: float = 0.0) -> int:
-        """``size`` bytes of values, the first secrets first; how many secrets that are."""
+        """Write ``size`` bytes of values, starting at the first secret, and return the number of secrets written."""
         url = f"{self.leader().address}/v1/kv/data/"
-        numbers, left = itertools.count(), size
+        numbers, remaining = itertools.count(), size
         async with aiohttp.ClientSession(headers={"X-Vault-Token": self.token}) as client:
 
             async def work() -> None:
-                nonlocal left
-                while left > 0:
+                nonlocal remaining
+                while remaining > 0:
                     number = next(numbers)
                     length = BIG if number % 6 == 0 else SMALL
-                    left -= length
+                    remaining -= length
                     body = json.dumps({"data": {"value": secrets.token_urlsafe(length)[:length]}})
-                    async with client.post(url + name(number), data=body) as answer:
-                        if answer.status != 200:
-                            raise RuntimeError(f"{answer.status} {await answer.text()}")
+                    async with client.post(url + name(number), data=body) as response:
+                        if response.status != 200:
+                            raise RuntimeError(f"{response.status} {await response.text()}")
                     if pause:
                         await asyncio.sleep(pause)
 
@@ -197,9 +202,9 @@ class Cluster:
         return str(self.ask("GET", f"kv/data/{name(number)}", node=node)["data"]["data"]["value"])
 
     def size(self) -> int:
-        """Bytes of the leader's state."""
-        folder = self.leader().directory / "data"
-        return sum(file.stat().st_size for file in folder.glob("state-*.sqlite3"))
+        """Return the size of the leader's state database in bytes."""
+        directory = self.leader().directory / "data"
+        return sum(file.stat().st_size for file in directory.glob("state-*.sqlite3"))
 
     def log_size(self, node: Server) -> int:
         return sum(file.stat().st_size for file in (node.directory / "data").glob("*.wal"))
@@ -213,21 +218,22 @@ class Cluster:
             self._stream(node, "POST", f"sys/storage/raft/snapshot{'-force' if force else ''}", file, lambda _: None)
 
     def _stream(self, node: Server, method: str, path: str, body: Any, write: Callable[[bytes], object]) -> None:
+        """Send a request with an optional file as its body, and pass the response to ``write`` in chunks."""
         connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=_PATIENCE)
         headers = {"X-Vault-Token": self.token}
         if body is not None:
             headers["Content-Length"] = str(os.fstat(body.fileno()).st_size)
         connection.request(method, f"/v1/{path}", body=body, headers=headers)
-        answer = connection.getresponse()
-        if answer.status >= 400:
-            raise RuntimeError(f"{path}: {answer.status} {answer.read(1000)!r}")
-        while part := answer.read(1 << 16):
+        response = connection.getresponse()
+        if response.status >= 400:
+            raise RuntimeError(f"{path}: {response.status} {response.read(1000)!r}")
+        while part := response.read(1 << 16):
             write(part)
         connection.close()
 
 
 class Memory:
-    """Samples what each node has, its children included, while the block lasts."""
+    """A context manager that samples the peak memory of each node, including its children."""
 
     def __init__(self, nodes: dict[str, Server]) -> None:
         self._nodes = nodes
@@ -238,7 +244,7 @@ class Memory:
     def __enter__(self) -> Memory:
         for server in self._nodes.values():
             with contextlib.suppress(OSError, AssertionError):
-                Path(f"/proc/{server.pid}/clear_refs").write_text("5")  # proc(5): the peak begins anew
+                Path(f"/proc/{server.pid}/clear_refs").write_text("5")  # proc(5): resets the peak RSS
         self._thread.start()
         return self
 
@@ -256,16 +262,16 @@ class Memory:
 
 
 def _rss(pid: int) -> float:
-    """MB: the peak of the process, and what its children have."""
+    """Return the peak RSS of the process plus the current RSS of its children, in MB."""
     children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
     threads = [task for task in os.listdir(f"/proc/{pid}/task") if int(task) != pid]
     for task in threads:
         with contextlib.suppress(OSError):
             children += Path(f"/proc/{pid}/task/{task}/children").read_text().split()
-    total, own = _status(pid, "VmHWM"), _arguments(pid)
+    total, parent_arguments = _status(pid, "VmHWM"), _arguments(pid)
     for child in map(int, children):
         with contextlib.suppress(OSError, StopIteration):
-            if _arguments(child) != own:  # else it still shares the memory of this process
+            if _arguments(child) != parent_arguments:  # before exec, a child still shares its parent's memory
                 total += _status(child, "VmRSS")
     return total
 
@@ -275,5 +281,6 @@ def _arguments(pid: int) -> bytes:
 
 
 def _status(pid: int, field: str) -> float:
+    """Return a memory field of /proc/PID/status, in MB."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) * 1024 / 1e6 for line in lines if line.startswith(field))

@@ -1,14 +1,14 @@
-"""A certificate authority: Caveau against OpenBao on this machine, as in compare.py.
+"""Compare the PKI engines of Caveau and OpenBao on this machine, as in compare.py.
 
     python benchmarks/pki.py            # about six minutes
     python benchmarks/pki.py --quick    # a minute
 
-OpenBao stores on raft and runs on all processors by itself. Caveau runs without worker processes: they only read, and
-issuing writes.
+OpenBao uses Raft storage and all CPUs. Caveau runs without worker processes, because they only serve reads and issuing
+is a write.
 
-Certificates with EC keys are issued, requests are signed, and OCSP is asked about a certificate, with 32 connections.
-Then Caveau's memory is measured with 100,000 stored certificates and a CRL of 10,000 (of 1,000 and 100 with --quick),
-and KV v2 reads beside one client that has this CRL built again and again.
+With 32 connections, it issues certificates with EC keys, signs CSRs and sends OCSP requests. It then measures Caveau's
+memory with 100,000 stored certificates and a CRL of 10,000 entries (1,000 and 100 with --quick), and KV v2 reads while
+one client keeps forcing that CRL to be rebuilt.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ from engine import READ, calm, main, prepare_reads, repeating
 from servers import CAVEAU, OPENBAO, Product, Server, caveau
 
 SIGN_RSA, SIGN_EC = "sign, RSA key", "sign, EC key"
-"""Requests with RSA keys of 2048 bits are the default of cert-manager and openssl."""
+"""CSRs with 2048-bit RSA keys are the default of cert-manager and openssl."""
 
 TARGETS = {"issue": 2.0, SIGN_RSA: 2.0, SIGN_EC: 2.0, "OCSP": 3.0}
-MOST_MEMORY = 150  # MiB
+MOST_MEMORY = 150
 NAMED = {"common_name": "app.example.com", "ttl": "24h"}
 
 
@@ -57,17 +57,17 @@ QUICK = Plan(rounds=1, seconds=3, stored=1_000, revoked=100)
 
 
 def writer(server: Server) -> Callable[..., dict[str, str]]:
-    """Write to a path of the mount; the data of the answer."""
+    """Return a function that writes to a path of the PKI mount and returns the response data."""
 
     def write(path: str, **body: object) -> dict[str, str]:
-        answer: dict[str, dict[str, str]] = server.client.write_data(f"pki/{path}", data=body)
-        return answer["data"]
+        response: dict[str, dict[str, str]] = server.client.write_data(f"pki/{path}", data=body)
+        return response["data"]
 
     return write
 
 
 def prepare(server: Server) -> dict[str, Load]:
-    """Mount the engine and make a root; the loads by name."""
+    """Mount the engine, generate a root CA, and return the loads by name."""
     server.client.sys.enable_secrets_engine("pki", config={"max_lease_ttl": "87600h"})
     write = writer(server)
     write("root/generate/internal", common_name="Example Root", key_type="ec", ttl="87600h")
@@ -75,17 +75,18 @@ def prepare(server: Server) -> dict[str, Load]:
     write("roles/sign", allow_any_name=True, key_type="any")
     issued = write("issue/app", **NAMED)
     leaf, root = (x509.load_pem_x509_certificate(issued[name].encode()) for name in ("certificate", "issuing_ca"))
-    asked = ocsp.OCSPRequestBuilder().add_certificate(leaf, root, hashes.SHA1()).build()
-    question = quote(base64.b64encode(asked.public_bytes(Encoding.DER)).decode(), safe="")
+    ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(leaf, root, hashes.SHA1()).build()
+    encoded_request = quote(base64.b64encode(ocsp_request.public_bytes(Encoding.DER)).decode(), safe="")
     return {
         "issue": Load("issue", "POST", "/v1/pki/issue/app", spread=False, body=json.dumps(NAMED)),
         SIGN_RSA: signing(SIGN_RSA, rsa.generate_private_key(65537, 2048)),
         SIGN_EC: signing(SIGN_EC, ec.generate_private_key(ec.SECP256R1())),
-        "OCSP": Load("OCSP", "GET", f"/v1/pki/ocsp/{question}", spread=False),
+        "OCSP": Load("OCSP", "GET", f"/v1/pki/ocsp/{encoded_request}", spread=False),
     }
 
 
 def signing(name: str, key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> Load:
+    """Return a load that signs a CSR for ``key``."""
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, NAMED["common_name"])])
     request = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
     body = {"csr": request.public_bytes(Encoding.PEM).decode(), **NAMED}
@@ -103,13 +104,13 @@ def fill(server: Server, issue: Load, plan: Plan) -> None:
 
 
 def revoke_one(server: Server) -> None:
-    """Revoke a new certificate."""
+    """Issue a certificate and revoke it."""
     write = writer(server)
     write("revoke", serial_number=write("issue/app", **NAMED)["serial_number"])
 
 
 def build_crl(server: Server, least: int) -> None:
-    """Revoke one more certificate, and get the CRL, which is then built anew."""
+    """Revoke one more certificate and fetch the CRL, which forces a rebuild."""
     revoke_one(server)
     revoked = len(x509.load_der_x509_crl(server.client.adapter.get("/v1/pki/crl").content))
     if revoked <= least:
@@ -117,7 +118,7 @@ def build_crl(server: Server, least: int) -> None:
 
 
 def measure_many(server: Server, plan: Plan) -> list[Row]:
-    """The memory of a server with many certificates, and how building its CRL affects other requests."""
+    """Measure the memory of a server with many certificates, and how CRL rebuilds affect other requests."""
     issue = prepare(server)["issue"]
     prepare_reads(server)
     fill(server, issue, plan)
@@ -137,10 +138,10 @@ def measure_many(server: Server, plan: Plan) -> list[Row]:
 
 
 def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
-    """The medians of the rounds, on fresh stores under ``directory``."""
+    """Run the benchmark on fresh storage under ``directory`` and return the medians of the rounds."""
     with ExitStack() as cleanup:
 
-        def begin(product: Product, name: str) -> Server:
+        def start_server(product: Product, name: str) -> Server:
             server = Server(product, directory / name)
             cleanup.callback(server.stop)
             server.start()
@@ -148,27 +149,29 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
             server.unseal()
             return server
 
-        servers = [begin(product, product.name) for product in (caveau(workers), OPENBAO)]
+        servers = [start_server(product, product.name) for product in (caveau(workers), OPENBAO)]
         loads = {server.name: prepare(server) for server in servers}
         samples: dict[tuple[str, str], list[tuple[float, float, float]]] = {}
         for round_ in range(plan.rounds):
             for name in TARGETS:
                 for server in alternating(servers, round_):
                     before = server.processor_seconds()
-                    done = run(server, server.client.token, loads[server.name][name], MANY, plan.seconds)
-                    spent = (server.processor_seconds() - before) / (done.rate * plan.seconds)
-                    samples.setdefault((name, server.name), []).append((done.rate, done.p99 / 1e3, spent * 1e6))
+                    sample = run(server, server.client.token, loads[server.name][name], MANY, plan.seconds)
+                    spent = (server.processor_seconds() - before) / (sample.rate * plan.seconds)
+                    samples.setdefault((name, server.name), []).append((sample.rate, sample.p99 / 1e3, spent * 1e6))
         for server in servers:
             server.stop()
-        many = measure_many(begin(CAVEAU, "many"), plan)
+        many = measure_many(start_server(CAVEAU, "many"), plan)
 
     rows = []
     for name, target in TARGETS.items():
-        rate, p99, spent = zip(*(map(median, zip(*samples[name, of], strict=True)) for of in NAMES), strict=True)
-        where = f"{name}, {MANY} conn"
-        rows.append(Row(f"{where}: throughput", "req/s", *rate, target, at_least=True))
-        rows.append(Row(f"{where}: p99", "ms", *p99))
-        rows.append(Row(f"{where}: processor time", "us/req", *spent))
+        rate, p99, spent = zip(
+            *(map(median, zip(*samples[name, product_name], strict=True)) for product_name in NAMES), strict=True
+        )
+        label = f"{name}, {MANY} conn"
+        rows.append(Row(f"{label}: throughput", "req/s", *rate, target, at_least=True))
+        rows.append(Row(f"{label}: p99", "ms", *p99))
+        rows.append(Row(f"{label}: processor time", "us/req", *spent))
     return rows + many
 
 

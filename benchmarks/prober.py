@@ -1,6 +1,6 @@
-"""What a client waits for, measured by a process of its own that asks for little, all the time.
+"""Measures client latency from a separate process that sends small requests continuously.
 
-It reads random secrets on the leader and on a standby, and writes, 50 of each a second, and times each answer.
+It reads random secrets from the leader and a standby, and writes, each 50 times per second, and times every response.
 """
 
 from __future__ import annotations
@@ -21,20 +21,21 @@ from typing import Any
 
 KINDS = ("leader", "standby", "write")
 MACHINE = ("self", "disk")
-"""How late a thread is that only sleeps, and how long a sync of 4 KiB takes that nobody waits for: what a request waits
-beyond these is ours."""
-_PACE = 0.02  # seconds from one request of a kind to the next
+"""Baselines of the machine: the scheduling delay of an idle thread, and the latency of an independent 4 KiB sync.
+Request latency beyond these is caused by the server."""
+_PACE = 0.02  # between requests of the same kind
 
 
 def name(number: int) -> str:
+    """Return the path of the secret with this number."""
     return f"app-{number % 64}/secret-{number}"
 
 
 class Probe:
-    """The process, and what it has said."""
+    """Runs the prober process and collects its samples, which are (start, duration, status) tuples."""
 
     def __init__(self, ports: dict[str, int], token: str, secrets: int, folder: Path) -> None:
-        """``folder``: on the disk of the nodes."""
+        """Start the process. ``directory`` must be on the disk that the nodes use."""
         self.samples: dict[str, list[tuple[float, float, int]]] = {kind: [] for kind in (*KINDS, *MACHINE)}
         self._process = subprocess.Popen(
             [sys.executable, __file__], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -59,71 +60,78 @@ class Probe:
         self._reader.join()
 
     def between(self, kind: str, start: float, end: float) -> list[tuple[float, float, int]]:
-        """Those that were under way at any time between the two."""
+        """Return the samples of the requests that were in flight at any time between ``start`` and ``end``."""
         return [sample for sample in list(self.samples[kind]) if sample[0] <= end and sample[0] + sample[1] >= start]
 
 
 @dataclass(frozen=True, slots=True)
 class Times:
-    """Of the answers of one kind, in seconds. ``away``: from the first error to the last; ``errors`` of ``answers``."""
+    """Latency statistics for one kind of request, in seconds. ``away`` is the time from the first error to the last."""
 
     answers: int
     p50: float
     p99: float
     longest: float
-    at: float  # when that began, from the beginning
+    at: float  # start of the slowest request, relative to the start of the phase
     errors: int = 0
     away: float = 0.0
 
     @classmethod
     def of(cls, samples: list[tuple[float, float, int]], began: float) -> Times:
-        slowest = max((sample for sample in samples if sample[2] == 200), key=lambda one: one[1], default=(began, 0, 0))
-        took = sorted(sample[1] for sample in samples if sample[2] == 200) or [0.0]
+        """Summarize the samples of a phase that started at ``began``."""
+        slowest = max(
+            (sample for sample in samples if sample[2] == 200), key=lambda sample: sample[1], default=(began, 0, 0)
+        )
+        durations = sorted(sample[1] for sample in samples if sample[2] == 200) or [0.0]
         failed = [sample for sample in samples if sample[2] != 200]
         away = failed[-1][0] + failed[-1][1] - failed[0][0] if failed else 0.0
         return cls(
             len(samples),
-            took[len(took) // 2],
-            took[len(took) * 99 // 100],
-            took[-1],
+            durations[len(durations) // 2],
+            durations[len(durations) * 99 // 100],
+            durations[-1],
             slowest[0] - began,
             len(failed),
             away,
         )  # fmt: skip
 
 
-# The process
+# The prober process
 
 
 def probe() -> None:
-    """Standard input: what ``Probe`` sends. Standard output: ``kind began took status`` a line; times of
-    ``time.monotonic``. Status 0 is a connection that failed, and of kind ``self`` is how late it was itself."""
-    told = json.loads(sys.stdin.readline())
+    """Run the prober process, with the settings that ``Probe`` sends on standard input.
+
+    Prints one ``kind began took status`` line per sample, with ``time.monotonic`` times. Status 0 is a failed
+    connection. Samples of kind ``self`` are the process's own scheduling delay.
+    """
+    settings = json.loads(sys.stdin.readline())
     with contextlib.suppress(OSError):
         os.nice(-15)
     for kind in KINDS:
-        threading.Thread(target=_ask, args=(kind, told), daemon=True).start()
+        threading.Thread(target=_ask, args=(kind, settings), daemon=True).start()
     threading.Thread(target=_watch_itself, daemon=True).start()
-    threading.Thread(target=_watch_disk, args=(told["folder"],), daemon=True).start()
+    threading.Thread(target=_watch_disk, args=(settings["folder"],), daemon=True).start()
     sys.stdin.read()
 
 
-def _ask(kind: str, told: dict[str, Any]) -> None:
-    headers = {"X-Vault-Token": told["token"], "Content-Type": "application/json"}
-    connection = http.client.HTTPConnection("127.0.0.1", told["ports"][kind], timeout=60)
-    chance = random.Random(kind)
+def _ask(kind: str, settings: dict[str, Any]) -> None:
+    """Send requests of one kind forever and report their latency."""
+    headers = {"X-Vault-Token": settings["token"], "Content-Type": "application/json"}
+    connection = http.client.HTTPConnection("127.0.0.1", settings["ports"][kind], timeout=60)
+    rng = random.Random(kind)
     body = json.dumps({"data": {"value": "x" * 1000}})
     while True:
         due = time.monotonic() + _PACE
         began = time.monotonic()
         try:
             if kind == "write":
-                connection.request("POST", f"/v1/kv/data/probe/{chance.randrange(100)}", body, headers)
+                connection.request("POST", f"/v1/kv/data/probe/{rng.randrange(100)}", body, headers)
             else:
-                connection.request("GET", f"/v1/kv/data/{name(chance.randrange(told['secrets']))}", headers=headers)
-            answer = connection.getresponse()
-            answer.read()
-            status = answer.status
+                connection.request("GET", f"/v1/kv/data/{name(rng.randrange(settings['secrets']))}", headers=headers)
+            response = connection.getresponse()
+            response.read()
+            status = response.status
         except (OSError, http.client.HTTPException):
             status = 0
             connection.close()
@@ -132,15 +140,16 @@ def _ask(kind: str, told: dict[str, Any]) -> None:
 
 
 def _watch_itself() -> None:
+    """Report the scheduling delay of a sleeping thread, forever."""
     while True:
         began = time.monotonic()
         time.sleep(0.002)
         _tell("self", began, time.monotonic() - began - 0.002, 200)
 
 
-def _watch_disk(folder: str) -> None:
-    """As little as a commit has to write, with nothing of ours about it."""
-    with tempfile.TemporaryFile(dir=folder) as file:
+def _watch_disk(directory: str) -> None:
+    """Report the latency of a 4 KiB write and sync, forever. That is the minimum cost of a commit on this disk."""
+    with tempfile.TemporaryFile(dir=directory) as file:
         os.pwrite(file.fileno(), bytes(4096), 0)
         os.fsync(file.fileno())
         while True:
@@ -152,7 +161,8 @@ def _watch_disk(folder: str) -> None:
 
 
 def _tell(kind: str, began: float, took: float, status: int) -> None:
-    os.write(1, f"{kind} {began:.6f} {took:.6f} {status}\n".encode())  # at once, whatever other threads tell
+    # one write, so that lines of different threads do not mix
+    os.write(1, f"{kind} {began:.6f} {took:.6f} {status}\n".encode())
 
 
 if __name__ == "__main__":

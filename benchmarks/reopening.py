@@ -1,10 +1,10 @@
-"""How long three nodes take to serve again after all of them were killed, by the seal that opens them.
+"""Measure how long three nodes take to serve again after all of them were killed, for each auto-unseal method.
 
     python benchmarks/reopening.py            # about four minutes
     python benchmarks/reopening.py --rounds 3
 
-The time is from the start of all nodes to the first write that is acknowledged; nobody gives a key share. The keeper of
-the key for `transit` is another server on this machine, which runs all the time.
+The time runs from the start of all nodes to the first acknowledged write. No key share is submitted. For `transit`, the
+key is held by another server on this machine, which keeps running.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ TRANSIT = """seal "transit" {{
 
 
 class Opening(Cluster):
-    """A cluster that opens by itself."""
+    """A three-node cluster with auto-unseal."""
 
     def __init__(self, directory: Path, seals: str) -> None:
         super().__init__(Product("caveau", CAVEAU.command, CAVEAU.config), directory, 0)
@@ -62,7 +62,7 @@ class Opening(Cluster):
         _until(self._complete)
 
     def unseal(self) -> None:
-        """Nothing to do: the seal does it."""
+        """Do nothing, because the nodes auto-unseal."""
 
 
 def _sealed(seals: str, directory: Path, port: int, *, node: str, join: str | None) -> str:
@@ -71,7 +71,7 @@ def _sealed(seals: str, directory: Path, port: int, *, node: str, join: str | No
 
 @contextlib.contextmanager
 def keeper(directory: Path) -> Iterator[str]:
-    """Another server, and the seal whose key it has."""
+    """Run a transit server, and yield the ``seal`` block that uses it."""
     server = Server(CAVEAU, directory)
     try:
         server.start()

@@ -1,12 +1,12 @@
-"""What a commit costs on each physical store: commits a second and their latency, through ``Store``.
+"""Measure commit throughput and latency of each physical store, through ``Store``.
 
-    python benchmarks/stores.py                             # sqlite, raft (one node), a PostgreSQL of its own
+    python benchmarks/stores.py                             # sqlite, raft (one node), a temporary PostgreSQL
     python benchmarks/stores.py --seconds 1 --dir /var/tmp  # shorter, and on that disk
     python benchmarks/stores.py --postgresql postgres://caveau@db/scratch
 
-Every commit writes one fresh entry and one that there was, of 256 bytes each, encrypted by the barrier's cipher. The
-database that is named must be a scratch one: tables ``caveau_bench*`` are made in it and removed. Without a name, and
-where PostgreSQL is installed, a server is started on loopback with its default settings.
+Every commit writes one new entry and overwrites an existing one, each of 256 bytes and encrypted with the barrier's
+cipher. Pass only a scratch database, because ``caveau_bench*`` tables are created in it and dropped. Without a URL, and
+if PostgreSQL is installed, a server with default settings is started on loopback.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from caveau.storage.transaction import Transaction
 from caveau.tests.postgresql import cluster
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-VALUE = 256  # bytes
+VALUE = 256
 WRITERS = (1, 32)
 WARM_SECONDS = 0.5
 
 
 class Cipher:
-    """AES-256-GCM with the key as associated data, as the barrier has it."""
+    """AES-256-GCM with the storage key as associated data, as in the barrier."""
 
     def __init__(self) -> None:
         self._aead = AESGCM(AESGCM.generate_key(256))
@@ -59,6 +59,7 @@ class Cipher:
 
 @asynccontextmanager
 async def opened(kind: str, directory: Path, url: str) -> AsyncIterator[Physical]:
+    """Open a physical store of the given kind for the duration of the block."""
     physical: Physical
     if kind == "postgresql":
         from caveau.storage.postgresql.store import PostgresqlStore
@@ -78,7 +79,7 @@ async def opened(kind: str, directory: Path, url: str) -> AsyncIterator[Physical
 
 
 async def write(store: Store, name: str, until: float) -> list[float]:
-    """Commit until a time; the seconds that each took."""
+    """Commit repeatedly until the time ``until``, and return the duration of each commit in seconds."""
     took: list[float] = []
     while (began := perf_counter()) < until:
 
@@ -97,8 +98,8 @@ async def measure(kind: str, directory: Path, url: str, seconds: float) -> None:
         for writers in WRITERS:
             await write(store, "warm", perf_counter() + WARM_SECONDS)
             until = perf_counter() + seconds
-            taken = await asyncio.gather(*(write(store, f"{writers}/{w}", until) for w in range(writers)))
-            took = [each for one in taken for each in one]
+            per_writer = await asyncio.gather(*(write(store, f"{writers}/{w}", until) for w in range(writers)))
+            took = [seconds_taken for durations in per_writer for seconds_taken in durations]
             p99 = quantiles(took, n=100)[98] if len(took) > 1 else took[0]
             print(
                 f"{kind:<12} {writers:>3} writers {len(took) / seconds:>9,.0f} commits/s"

@@ -1,12 +1,12 @@
-"""Encryption as a service: Caveau against OpenBao on this machine, as in compare.py.
+"""Compare the transit engines of Caveau and OpenBao on this machine, as in compare.py.
 
     python benchmarks/transit.py            # about eight minutes
     python benchmarks/transit.py --quick    # half a minute
 
-OpenBao runs on all processors by itself, Caveau with a worker process for each but one.
+OpenBao uses all CPUs by default. Caveau runs with one worker process for each CPU but one.
 
-64 bytes are encrypted, decrypted and signed, by key types that clients take most, with 1 and with 32 connections. Then
-KV v2 reads with 32 connections: by themselves, and while one client makes RSA-4096 keys one after the other.
+It encrypts, decrypts and signs 64 bytes with the most common key types, with 1 and with 32 connections. It then
+measures KV v2 reads with 32 connections, both idle and while one client keeps generating RSA-4096 keys.
 """
 
 from __future__ import annotations
@@ -45,16 +45,18 @@ QUICK = Plan(rounds=1, seconds=1, connections=(MANY,))
 
 
 def prepare(server: Server) -> dict[str, Load]:
-    """Mount the engines and make the keys; the loads by name, with what this server has encrypted."""
+    """Mount the engines, create the keys, and return the loads by name. The decrypt load uses this server's
+    ciphertext.
+    """
     client = server.client
     prepare_reads(server)
     client.sys.enable_secrets_engine("transit")
     for kind in ("aes256-gcm96", "ed25519", "rsa-2048"):
         client.write_data(f"transit/keys/{kind}", data={"type": kind})
-    sealed = client.write_data("transit/encrypt/aes256-gcm96", data={"plaintext": TEXT})["data"]["ciphertext"]
+    ciphertext = client.write_data("transit/encrypt/aes256-gcm96", data={"plaintext": TEXT})["data"]["ciphertext"]
     bodies = (
         ("encrypt/aes256-gcm96", {"plaintext": TEXT}),
-        ("decrypt/aes256-gcm96", {"ciphertext": sealed}),
+        ("decrypt/aes256-gcm96", {"ciphertext": ciphertext}),
         ("encrypt/aes256-gcm96", {"batch_input": [{"plaintext": TEXT}] * BATCH}),
         ("sign/ed25519", {"input": TEXT}),
         ("sign/rsa-2048", {"input": TEXT}),
@@ -70,7 +72,7 @@ def make_key(server: Server) -> None:
 
 
 def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
-    """The medians of the rounds, on fresh stores under ``directory``."""
+    """Run the benchmark on fresh storage under ``directory`` and return the medians of the rounds."""
     with ExitStack() as cleanup:
         servers = [Server(product, directory / product.name) for product in (caveau(workers), OPENBAO)]
         for server in servers:
@@ -82,8 +84,8 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
         samples: dict[tuple[str, int, str], list[Sample]] = {}
 
         def sample(server: Server, name: str, load: Load, connections: int) -> None:
-            done = run(server, server.client.token, load, connections, plan.seconds)
-            samples.setdefault((name, connections, server.name), []).append(done)
+            result = run(server, server.client.token, load, connections, plan.seconds)
+            samples.setdefault((name, connections, server.name), []).append(result)
 
         for round_ in range(plan.rounds):
             for server in alternating(servers, round_):
@@ -100,11 +102,11 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
     rows = []
     for name, target in TARGETS.items():
         for connections in plan.connections:
-            where = f"{name}, {connections} conn"
+            label = f"{name}, {connections} conn"
             rows.append(
-                Row(f"{where}: throughput", "req/s", *figures(name, connections, "rate"), target, at_least=True)
+                Row(f"{label}: throughput", "req/s", *figures(name, connections, "rate"), target, at_least=True)
             )
-            rows.append(Row(f"{where}: p99", "ms", *(us / 1000 for us in figures(name, connections, "p99"))))
+            rows.append(Row(f"{label}: p99", "ms", *(us / 1000 for us in figures(name, connections, "p99"))))
     return rows + calm(figures("idle", MANY, "p99"), figures("busy", MANY, "p99"), "RSA-4096 keys are made")
 
 

@@ -1,8 +1,8 @@
-"""``caveau`` as it is, in a process that notes what held it up: ``python benchmarks/watched.py FILE server ...``.
+"""Runs ``caveau`` and logs its stalls: ``python benchmarks/watched.py FILE server ...``.
 
-FILE gets a line ``began took what`` for everything that took longer than ``LONG``: a turn of the event loop, a task of
-a worker, a call to the disk, a current read and a commit, with the functions that were at work; times of
-``time.monotonic``. ``asleep`` is a thread that only sleeps: when it is late, the machine or Python's lock was busy.
+FILE gets a line ``began took description`` for everything that takes longer than ``STALL_SECONDS``: an event loop
+iteration, a worker task, a disk call, a read index or a commit, with its stack. Times are from ``time.monotonic``.
+``asleep`` is the scheduling delay of an idle thread, which shows that the machine or the GIL was busy.
 """
 
 from __future__ import annotations
@@ -25,27 +25,31 @@ _DEPTH = 8
 
 
 class Watch:
+    """Times operations and logs those that stall."""
+
     def __init__(self, path: str) -> None:
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-        self._under_way: dict[object, tuple[threading.Thread, float]] = {}  # since when
+        self._under_way: dict[object, tuple[threading.Thread, float]] = {}  # thread and start time
         self._at_work: dict[object, str] = {}
 
-    def note(self, began: float, took: float, what: str) -> None:
+    def note(self, began: float, took: float, description: str) -> None:
+        """Log an operation if it took at least ``STALL_SECONDS``."""
         if took >= LONG:
-            os.write(self._file, f"{began:.3f} {took:.3f} {what}\n".encode())
+            os.write(self._file, f"{began:.3f} {took:.3f} {description}\n".encode())
 
     @contextmanager
-    def time(self, what: str, thread: threading.Thread | None = None) -> Iterator[None]:
+    def time(self, description: str, thread: threading.Thread | None = None) -> Iterator[None]:
+        """Time the block, and log it with the sampled stack of ``thread`` if it stalls."""
         key, began = object(), time.monotonic()
         self._under_way[key] = thread or threading.current_thread(), began
         try:
             yield
         finally:
             del self._under_way[key]
-            self.note(began, time.monotonic() - began, f"{what} {self._at_work.pop(key, '')}")
+            self.note(began, time.monotonic() - began, f"{description} {self._at_work.pop(key, '')}")
 
     def look(self) -> None:
-        """For ever: see what is late, and what it is doing."""
+        """Loop forever, logging scheduling delays and sampling the stacks of slow operations."""
         while True:
             began = time.monotonic()
             time.sleep(_LOOK)
@@ -56,17 +60,17 @@ class Watch:
                     self._at_work[key] = _stack(thread)
 
     def turns(self, loop: Any) -> None:
-        """For ever: how long the event loop takes to come round."""
+        """Loop forever, timing how long the event loop takes to run a callback."""
         while True:
-            came = threading.Event()
+            ran = threading.Event()
             with self.time("loop", threading.main_thread()):
-                loop.call_soon_threadsafe(came.set)
-                came.wait()
+                loop.call_soon_threadsafe(ran.set)
+                ran.wait()
             time.sleep(_LOOK)
 
 
 def _stack(thread: threading.Thread) -> str:
-    """The functions it is in, the innermost first; those of the kernel too, if that tells us."""
+    """Return the stack of a thread, innermost frame first, including kernel frames if they are readable."""
     frame: FrameType | None = sys._current_frames().get(thread.ident or 0)
     names: list[str] = []
     while frame is not None and len(names) < _DEPTH:
@@ -78,10 +82,10 @@ def _stack(thread: threading.Thread) -> str:
     return " < ".join(names)
 
 
-def _timed(watch: Watch, call: Callable[..., Any], what: str) -> Callable[..., Any]:
+def _timed(watch: Watch, call: Callable[..., Any], description: str) -> Callable[..., Any]:
     @wraps(call)
     def timed(*args: Any, **named: Any) -> Any:
-        with watch.time(f"{what} on {threading.current_thread().name}"):
+        with watch.time(f"{description} on {threading.current_thread().name}"):
             return call(*args, **named)
 
     return timed
@@ -96,10 +100,10 @@ def main() -> None:
     from caveau.storage.raft.driver import Driver
     from caveau.storage.raft.worker import Worker
 
-    do, begin, read_index, trace = Worker.submit, Worker.__init__, Driver.read_index, Proposal.trace
+    submit, init, read_index, trace = Worker.submit, Worker.__init__, Driver.read_index, Proposal.trace
 
     def worker(self: Worker, name: str) -> None:
-        begin(self, name)
+        init(self, name)
         if "background" not in name:
             threading.Thread(target=watch.turns, args=(self._loop,), daemon=True).start()
 
@@ -111,7 +115,7 @@ def main() -> None:
             with watch.time(f"task on {threading.current_thread().name}"):
                 return task()
 
-        return do(self, timed)
+        return submit(self, timed)
 
     async def timed_read(self: Driver) -> int:
         began = time.monotonic()
@@ -121,9 +125,9 @@ def main() -> None:
             watch.note(began, time.monotonic() - began, f"read_index, {'leader' if self.is_leader else 'standby'}")
 
     def timed_trace(self: Proposal, *args: Any) -> Any:
-        made = trace(self, *args)
-        watch.note(time.monotonic() - made.total, made.total, f"commit {made}")
-        return made
+        result = trace(self, *args)
+        watch.note(time.monotonic() - result.total, result.total, f"commit {result}")
+        return result
 
     Worker.__init__, Worker.submit = worker, timed_do  # type: ignore[method-assign]
     Driver.read_index, Proposal.trace = timed_read, timed_trace  # type: ignore[method-assign]

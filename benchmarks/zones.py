@@ -1,10 +1,10 @@
-"""What a read and a write cost in each zone: three voters and a non-voter, each in a zone of its own.
+"""Measure read and write latency across zones, with three voters and a non-voter that each run in their own zone.
 
     python benchmarks/zones.py               # prints a table, after about ten seconds
     python benchmarks/zones.py --delay 25    # milliseconds from zone to zone, one way
 
-Nodes reach each other through the relays of `caveau lab`, which delay what passes. A client asks the node in its own
-zone, without a delay. The table shows the fastest of thirty requests, so that other work on the machine does not count.
+Nodes reach each other through the delaying relays of `caveau lab`. A client talks to the node in its own zone without a
+delay. The table shows the fastest of thirty requests, so that other work on the machine does not count.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from nodes import Cluster, until
 from servers import CAVEAU, LISTENER, Product, Server
 
 VOTERS = ("n0", "n1", "n2")
-READER = "n3"  # does not vote
+READER = "n3"  # the non-voter
 REQUESTS = 30
 
 
@@ -41,6 +41,8 @@ def _config(data: Path, port: int, *, node: str, listens: int, reached: int, lea
 
 
 class Zones(Cluster):
+    """A cluster whose nodes are connected through delaying relays."""
+
     def __init__(self, folder: Path, links: Shim) -> None:
         super().__init__(folder)
         self._links = links
@@ -71,37 +73,37 @@ class Zones(Cluster):
         return sum(server["voter"] for server in servers) == len(VOTERS)
 
     def measure(self, node: Server) -> list[float]:
-        """Milliseconds of a current read, of a read with X-Vault-Index, and of a write."""
+        """Return the latency in ms of a linearizable read, a read with X-Vault-Index, and a write."""
         connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=60)
 
-        def ask(method: str, headers: Mapping[str, str]) -> tuple[float, str]:
+        def timed_request(method: str, headers: Mapping[str, str]) -> tuple[float, str]:
             began = time.perf_counter()
             connection.request(method, "/v1/kv/a", '{"b": "c"}', {"X-Vault-Token": self.token, **headers})
-            answer = connection.getresponse()
-            answer.read()
-            assert answer.status < 300, answer.status
-            return (time.perf_counter() - began) * 1000, answer.headers.get("X-Vault-Index", "")
+            response = connection.getresponse()
+            response.read()
+            assert response.status < 300, response.status
+            return (time.perf_counter() - began) * 1000, response.headers.get("X-Vault-Index", "")
 
-        index = {"X-Vault-Index": ask("PUT", {})[1]}
+        index = {"X-Vault-Index": timed_request("PUT", {})[1]}
         kinds: list[tuple[str, Mapping[str, str]]] = [("GET", {}), ("GET", index), ("PUT", {})]
-        found = [min(ask(method, headers)[0] for _ in range(REQUESTS)) for method, headers in kinds]
+        latencies = [min(timed_request(method, headers)[0] for _ in range(REQUESTS)) for method, headers in kinds]
         connection.close()
-        return found
+        return latencies
 
     def report(self) -> None:
         active = self.leader()
         other = next(self.nodes[node] for node in VOTERS if self.nodes[node] is not active)
         print("| the client's zone has | current read | read with `X-Vault-Index` | write |\n|---|---:|---:|---:|")
         for name, node in (("the active node", active), ("another voter", other), ("a non-voter", self.nodes[READER])):
-            print(f"| {name} | " + " | ".join(f"{each:.0f} ms" for each in self.measure(node)) + " |")
+            print(f"| {name} | " + " | ".join(f"{latency:.0f} ms" for latency in self.measure(node)) + " |")
 
 
 def main(delay: float) -> None:
     links = Shim(len(VOTERS) + 1, Link(delay / 1000), ("raft",))
-    with asyncio.Runner() as runner, tempfile.TemporaryDirectory(prefix="caveau-zones-") as folder:
+    with asyncio.Runner() as runner, tempfile.TemporaryDirectory(prefix="caveau-zones-") as directory:
         runner.run(links.start())
-        cluster = Zones(Path(folder), links)
-        try:  # not in another thread, which Ctrl-C would not end
+        cluster = Zones(Path(directory), links)
+        try:  # not in another thread, which Ctrl-C would not interrupt
             cluster.start()
             cluster.report()
         finally:

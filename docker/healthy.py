@@ -1,9 +1,9 @@
 #!/opt/caveau/bin/python -IS
-"""The health check of the image. It ends with 0 if the server in this container answers, even if it is sealed: such a
-server waits for people, and a restart would not help.
+"""The container's health check. It exits with 0 if the server responds, even if it is sealed, because a sealed server
+is waiting for operators and a restart would not help.
 
-It asks the sockets on which the server listens, so it needs neither an address nor a certificate. A listener with TLS
-refuses the plain request, which is an answer too.
+It probes the sockets on which the server listens, so it needs neither an address nor a certificate. A TLS listener
+rejects the plain HTTP request, which counts as a response.
 """
 
 import os
@@ -25,34 +25,37 @@ SECONDS = 5
 
 
 def servers() -> Iterator[Path]:
-    """The folders of the server's processes."""
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # it has just ended
-            words = (folder / "cmdline").read_bytes().split(b"\0")
+    """Yield the /proc directory of each server process."""
+    for directory in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # the process has just exited
+            words = (directory / "cmdline").read_bytes().split(b"\0")
             if b"server" in words and NAMES & {os.path.basename(word) for word in words[:2]}:
-                yield folder
+                yield directory
 
 
 def addresses(process: Path) -> list[tuple[socket.AddressFamily, str, int]]:
-    """Where the process listens. In the host's network, others listen too."""
+    """Return the TCP addresses on which the process listens. With host networking, other processes' sockets are
+    filtered out.
+    """
     owner = process.stat()
-    if not os.geteuid() and owner.st_uid:  # only the same user sees its files
+    if not os.geteuid() and owner.st_uid:  # only the same user can see its file descriptors
         os.setgroups([])
         os.setresgid(owner.st_gid, owner.st_gid, owner.st_gid)
         os.setresuid(owner.st_uid, owner.st_uid, owner.st_uid)
     files = {os.readlink(file) for file in (process / "fd").iterdir() if file.is_symlink()}
-    found = []
+    listening = []
     for name, family in (("tcp", socket.AF_INET), ("tcp6", socket.AF_INET6)):
         for line in (process / "net" / name).read_text().splitlines()[1:]:
             fields = line.split()
             if fields[3] == LISTENING and f"socket:[{fields[9]}]" in files:
                 ip, port = fields[1].split(":")
-                words = [int(ip[at : at + 8], 16) for at in range(0, len(ip), 8)]
-                found.append((family, str(ip_address(struct.pack(f"={len(words)}I", *words))), int(port, 16)))
-    return found
+                words = [int(ip[offset : offset + 8], 16) for offset in range(0, len(ip), 8)]
+                listening.append((family, str(ip_address(struct.pack(f"={len(words)}I", *words))), int(port, 16)))
+    return listening
 
 
 def answers(family: socket.AddressFamily, ip: str, port: int) -> bool:
+    """Return whether an HTTP server at the address responds with anything but 500, 502 or 504."""
     try:
         with socket.socket(family) as connection:
             connection.settimeout(SECONDS)
@@ -65,13 +68,13 @@ def answers(family: socket.AddressFamily, ip: str, port: int) -> bool:
 
 
 def main() -> int:
-    found = []
+    listening = []
     for process in servers():
         with suppress(OSError):
-            found += addresses(process)
-    if found:
-        return 0 if any(answers(*address) for address in found) else 1
-    # An agent, or a server with a Unix socket. 2: the server that it uses is sealed.
+            listening += addresses(process)
+    if listening:
+        return 0 if any(answers(*address) for address in listening) else 1
+    # An agent, or a server with only a Unix socket. Exit code 2 means that the server is sealed.
     status = subprocess.run([CAVEAU, "status"], capture_output=True)  # noqa: S603 - ours
     return 0 if status.returncode in (0, 2) else 1
 

@@ -1,7 +1,7 @@
-"""The clients of a node. They are in its process, so that nothing but the cluster is measured.
+"""The load generators of a node. They run in its process, so that only the cluster is measured.
 
-Every node has all writers. They write while it leads. The value of a write is the time when it began, which tells later
-whether a read was stale or a write was lost.
+Every node has all writers, which write only while it is the leader. Each value is the start time of its write, which
+later shows whether a read was stale or a write was lost.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from .experiments.run import STAGES
 from .trace import Record
 
 _TIME = struct.Struct(">d")
-_AGAIN = 0.01  # seconds before another attempt
+_AGAIN = 0.01
 _STAGES = attrgetter(*STAGES)
 
 
 class Writers(NamedTuple):
-    """Those with the numbers from ``first`` to ``last``. ``size``: bytes. ``pause``: seconds."""
+    """The writers numbered ``first`` to ``last``. Each writes ``size`` bytes and then waits ``pause`` seconds."""
 
     first: int
     last: int
@@ -34,7 +34,9 @@ class Writers(NamedTuple):
 
 
 class Readers(NamedTuple):
-    """The same. ``writers``: the numbers of those whose values they read."""
+    """The readers numbered ``first`` to ``last``, which read the values of ``writers`` and wait ``pause`` seconds
+    between reads.
+    """
 
     first: int
     last: int
@@ -43,18 +45,18 @@ class Readers(NamedTuple):
 
 
 class Clients:
-    """They are a ``Listener``, because they have to know whether the node leads."""
+    """Runs the writers and readers of a node. It is a Raft ``Listener``, to know when the node is the leader."""
 
     def __init__(self, node: str, engine: Driver, record: Record, clock: Callable[[], float]) -> None:
         self._node, self._engine, self._record, self._clock = node, engine, record, clock
         self._leads = asyncio.Event()
-        self._turn = object()  # the clients that are to go on
+        self._turn = object()  # identifies the current set of clients; older ones stop
         self._tasks: set[asyncio.Task[None]] = set()
-        self._recorded = 0  # the last entry whose stages are
+        self._recorded = 0  # the last entry whose stages were recorded
         engine.subscribe(self)
 
     def serve(self, writers: Sequence[Writers], readers: Sequence[Readers]) -> None:
-        """From now on, these clients write and read. Those before only complete what they have begun."""
+        """Replace the running clients with these. The old ones finish their current request and stop."""
         self._turn = object()
         for write in writers:
             for number in range(write.first, write.last + 1):
@@ -65,20 +67,21 @@ class Clients:
         self.record_stages()
 
     def value(self, writer: int) -> float:
-        """When the last write of a writer began, as far as this node knows. -1: there was none."""
-        found = self._engine.table.get(_key(writer))
-        return float(_TIME.unpack_from(found)[0]) if isinstance(found, bytes) else -1.0
+        """Return the start time of a writer's last write in this node's state, or -1 if there is none."""
+        raw = self._engine.table.get(_key(writer))
+        return float(_TIME.unpack_from(raw)[0]) if isinstance(raw, bytes) else -1.0
 
     def _begin(self, client: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(client)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _write(self, number: int, padding: bytes, pause: float, turn: object) -> None:
+    async def _write(self, number: int, padding: bytes, pause: float, generation: object) -> None:
+        """Run one writer until its ``generation`` is replaced, and record each attempt."""
         clock, key = self._clock, _key(number)
         while True:
             await self._leads.wait()
-            if turn is not self._turn:
+            if generation is not self._turn:
                 return
             began = clock()
             try:
@@ -91,24 +94,25 @@ class Clients:
             if pause or not index:
                 await asyncio.sleep(pause if index else _AGAIN)
 
-    async def _read(self, number: int, readers: Readers, turn: object) -> None:
+    async def _read(self, number: int, readers: Readers, generation: object) -> None:
+        """Run one reader until its ``generation`` is replaced, and record each linearizable read."""
         clock, count = self._clock, 0
-        while turn is self._turn:
+        while generation is self._turn:
             writer = readers.writers[(number + count) % len(readers.writers)]
             count += 1
             began = clock()
             try:
                 index = await self._engine.read_index()
-                found = self.value(writer)
+                value = self.value(writer)
             except StoreError:
-                index, found = 0, -1.0
-            self._record(("read", number, self._node, began, clock(), index, writer, found))
+                index, value = 0, -1.0
+            self._record(("read", number, self._node, began, clock(), index, writer, value))
             await asyncio.sleep(readers.pause if index else _AGAIN)
 
     def record_stages(self) -> None:
-        """Of the entries since the last time."""
+        """Record the stage timings of the entries committed since the last call."""
         for trace in takewhile(lambda trace: trace.index > self._recorded, reversed(self._engine.commit_traces)):
-            followers = {node: (each.round_trip, each.fsync) for node, each in trace.followers.items()}
+            followers = {node: (follower.round_trip, follower.fsync) for node, follower in trace.followers.items()}
             self._record(("stages", self._clock(), self._node, _STAGES(trace), followers))
         if self._engine.commit_traces:
             self._recorded = self._engine.commit_traces[-1].index

@@ -1,4 +1,4 @@
-"""A cluster of raft engines, without servers around them. ``hosts`` are the places where its nodes run."""
+"""A cluster of bare Raft nodes, without servers. Each node runs on a ``Host``."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from .links import Network
 from .prediction import Parts
 from .shape import Link
 
-_LIMIT = 120.0  # seconds
+_LIMIT = 120.0
 _ATTEMPTS = 10
 _PAUSE = 0.05
 
 
 class Host(Protocol):
-    """The place of a node, whose process comes and goes."""
+    """Runs the process of one node, which can be paused, killed and restarted."""
 
     async def launch(self) -> None:
-        """Start the process, with the data of the one before."""
+        """Start the process, with the data that the previous one left."""
         ...
 
-    async def ask(self, do: str, **what: Any) -> Any:
-        """Call a method of the ``Node``. Raises RuntimeError."""
+    async def ask(self, method: str, **arguments: Any) -> Any:
+        """Call a method of the ``Node`` and return its result. Raises RuntimeError."""
         ...
 
     async def slow(self, delay: float) -> None:
-        """From now on, each sync takes ``delay`` seconds longer."""
+        """Add ``delay`` seconds to every later disk sync."""
         ...
 
     def pause(self) -> None: ...
@@ -38,12 +38,12 @@ class Host(Protocol):
     async def kill(self) -> None: ...
 
     def rows(self) -> Iterable[Sequence[Any]]:
-        """What the node has recorded since the last call: see ``trace``."""
+        """Return the trace rows that the node has recorded since the last call (see ``trace``)."""
         ...
 
 
 class Cluster:
-    """A ``System``, on which experiments can be performed. The first node leads at first."""
+    """A ``System`` of bare Raft nodes on which experiments run. The first node is the initial leader."""
 
     def __init__(self, names: Sequence[str], hosts: Sequence[Host], network: Network) -> None:
         self.nodes = tuple(names)
@@ -72,12 +72,12 @@ class Cluster:
         await asyncio.gather(*(host.kill() for host in self._hosts.values()))
 
     async def leader(self) -> str:
-        """The node that leads, or the last one that did."""
-        there = [node for node in self.nodes if node not in self._away]
-        states = await asyncio.gather(*(self._hosts[node].ask("state") for node in there), return_exceptions=True)
+        """Return the current leader, or the last known one."""
+        available = [node for node in self.nodes if node not in self._away]
+        states = await asyncio.gather(*(self._hosts[node].ask("state") for node in available), return_exceptions=True)
         leading = {
             state["term"]: node
-            for node, state in zip(there, states, strict=True)
+            for node, state in zip(available, states, strict=True)
             if not isinstance(state, BaseException) and state["leading"]
         }
         if leading:
@@ -85,7 +85,7 @@ class Cluster:
         return self._leader
 
     async def recover(self) -> None:
-        """Everything works again. Wait until every node has everything, and the first one leads."""
+        """Wait until every node has caught up after the faults were removed, and make the first node the leader."""
         await self._started(*self.nodes)
         async with asyncio.timeout(_LIMIT):
             while True:
@@ -100,7 +100,7 @@ class Cluster:
                     pass
                 await asyncio.sleep(_PAUSE)
 
-    # What experiments change
+    # Fault injection
 
     async def link(self, links: Mapping[tuple[str, str], Link]) -> None:
         numbers = self._numbers
@@ -125,7 +125,7 @@ class Cluster:
         await self._hosts[node].kill()
 
     async def restart(self, node: str) -> None:
-        """Does not wait until it has started."""
+        """Restart a node in the background."""
         self._starting[node] = asyncio.create_task(self._restart(node))
 
     async def _restart(self, node: str) -> None:
@@ -134,15 +134,16 @@ class Cluster:
         await self._back(node)
 
     async def _started(self, *nodes: str) -> None:
+        """Wait for pending restarts of these nodes."""
         await asyncio.gather(*(self._starting.pop(node) for node in nodes if node in self._starting))
 
     async def serve(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
-        """These clients replace the ones before. ``readers``: by node."""
+        """Replace the running clients. ``readers`` is keyed by node."""
         self._clients = {node: (writers, readers.get(node, ())) for node in self.nodes}
         await asyncio.gather(*(self._serve(node) for node in self.nodes if node not in self._away))
 
     async def _back(self, node: str) -> None:
-        """It can be asked again."""
+        """Mark a node as available again, and restore its disk delay and its clients."""
         self._away.discard(node)
         await self._hosts[node].slow(self._delays[node])
         await self._serve(node)
@@ -152,20 +153,24 @@ class Cluster:
         await self._hosts[node].ask("serve", writers=writers, readers=readers)
 
     async def values(self, writers: Sequence[int]) -> list[float]:
-        """When the last write of each of these began, as a current read finds it. Negative: there is none."""
-        found: list[float] = await self._hosts[await self.leader()].ask("values", writers=writers)
-        return found
+        """Return the start time of each writer's last write, from a linearizable read. It is negative if there is
+        none.
+        """
+        start_times: list[float] = await self._hosts[await self.leader()].ask("values", writers=writers)
+        return start_times
 
     def rows(self) -> Iterator[Sequence[Any]]:
-        """What all nodes have recorded since the last call."""
+        """Yield the trace rows that all nodes have recorded since the last call."""
         for host in self._hosts.values():
             yield from host.rows()
 
-    # Without faults
+    # Baseline measurements
 
     async def parts(self, size: int, count: int) -> Parts:
-        """Measure disks and links separately, while nothing else happens, at most ``count`` times. All nodes write at
-        the same time, as in a commit, because they may share a disk."""
+        """Measure disk syncs and round trips separately on the idle cluster, at most ``count`` times each.
+
+        All nodes write concurrently, as in a commit, because they may share a disk.
+        """
         leader = await self.leader()
         followers = [node for node in self.nodes if node != leader]
         disks = await asyncio.gather(
@@ -179,7 +184,7 @@ class Cluster:
         return Parts(disks, trips)
 
     async def _add(self, node: str) -> None:
-        """Make a node a member. On a slow machine, the leader may change several times meanwhile."""
+        """Add a node as a member, with retries, because the leader may change several times on a slow machine."""
         failure = RuntimeError()
         for _ in range(_ATTEMPTS):
             try:

@@ -1,4 +1,4 @@
-"""``caveau lab``."""
+"""The ``caveau lab`` command."""
 
 from __future__ import annotations
 
@@ -46,6 +46,7 @@ _FLAGS = (
 
 
 def lab(run: Invocation) -> int:
+    """Validate the flags, and run an experiment, a comparison or a latency study."""
     from ..framework.optional_packages import MissingExtra
 
     if run.args and not run.flags.on("compare"):
@@ -60,30 +61,31 @@ def lab(run: Invocation) -> int:
         from .experiment_command import compare
 
         return compare(run)
-    folder = Path(run.flags.text("pictures")) if run.flags.text("pictures") else None
-    if folder:
-        folder.mkdir(parents=True, exist_ok=True)  # before anything is measured
+    directory = Path(run.flags.text("pictures")) if run.flags.text("pictures") else None
+    if directory:
+        directory.mkdir(parents=True, exist_ok=True)  # before anything is measured
     if run.flags.text("csv"):
-        Path(run.flags.text("csv")).touch()  # also
+        Path(run.flags.text("csv")).touch()  # likewise, to fail early
     try:
         if run.args:
             from .experiment_command import experiment
 
             return experiment(run, _place, _wait)
-        return _running(run, folder) if run.flags.on("running") else _study(run, folder)
+        return _running(run, directory) if run.flags.on("running") else _study(run, directory)
     except MissingExtra as error:
         raise CommandError(str(error), 1) from None
 
 
-def _study(run: Invocation, folder: Path | None) -> int:
+def _study(run: Invocation, directory: Path | None) -> int:
+    """Run the latency study on a temporary cluster and print the results."""
     from . import table
     from .words import describe
 
-    if folder:
+    if directory:
         from .pictures import draw  # raises MissingExtra before anything is measured
     findings = _measure(run)
     text = describe(findings)
-    page = draw(folder, findings, _prose(text)) if folder else None
+    page = draw(directory, findings, _prose(text)) if directory else None
     if run.flags.text("csv"):
         table.write(Path(run.flags.text("csv")), table.studied(findings))
     if not run.table:
@@ -94,7 +96,8 @@ def _study(run: Invocation, folder: Path | None) -> int:
     return 0
 
 
-def _running(run: Invocation, folder: Path | None) -> int:
+def _running(run: Invocation, directory: Path | None) -> int:
+    """Analyze the latest commits of a running server and print the results."""
     from ..cli.client import APIError
     from . import table
     from .commit import Commit
@@ -112,10 +115,10 @@ def _running(run: Invocation, folder: Path | None) -> int:
     commits = [Commit.of(trace) for trace in traces]
     text = running(commits)
     page = None
-    if folder:
+    if directory:
         from .pictures import draw_running
 
-        page = draw_running(folder, commits, _prose(text))
+        page = draw_running(directory, commits, _prose(text))
     if run.flags.text("csv"):
         table.write(Path(run.flags.text("csv")), table.running(traces))
     if not run.table:
@@ -127,28 +130,29 @@ def _running(run: Invocation, folder: Path | None) -> int:
 
 
 def _prose(text: list[str]) -> list[str]:
-    """``text`` without the picture for terminals."""
-    return [each for each in text if not each.startswith(" ")]
+    """Return the paragraphs of ``text`` without the terminal charts and tables."""
+    return [paragraph for paragraph in text if not paragraph.startswith(" ")]
 
 
 def _measure(run: Invocation) -> Findings:
+    """Run the latency study with the settings from the flags, and return its findings."""
     from .experiment_command import given
     from .study import FULL, QUICK, study
 
-    what = given(run)
+    experiment = given(run)
     disk, netem = _place(run)
-    found: list[Findings] = []
+    results: list[Findings] = []
 
     async def work() -> None:
         effort = QUICK if run.flags.on("quick") else FULL
-        found.append(await study(what, disk, _say, effort, netem=netem))
+        results.append(await study(experiment, disk, _say, effort, netem=netem))
 
     _wait(work())
-    return found[0]
+    return results[0]
 
 
 def _place(run: Invocation) -> tuple[Path, bool]:
-    """The disk to study, and whether the kernel shapes the links. Raises CommandError."""
+    """Return the directory on the disk to measure, and whether netem shapes the links. Raises CommandError."""
     from . import namespaces
     from .shape import Link
 
@@ -161,12 +165,12 @@ def _place(run: Invocation) -> tuple[Path, bool]:
 
 
 def _wait(work: Coroutine[Any, Any, None]) -> None:
-    """Measure something. Raises CommandError."""
+    """Run a measurement until it finishes or a signal cancels it. Raises CommandError if it fails or is cancelled."""
 
     async def cancellable() -> None:
         task = asyncio.ensure_future(work)
         for number in (signal.SIGTERM, signal.SIGHUP):  # SIGHUP: the terminal was closed
-            asyncio.get_running_loop().add_signal_handler(number, task.cancel)  # leaves nothing behind
+            asyncio.get_running_loop().add_signal_handler(number, task.cancel)  # cancelling lets it clean up
         await task
 
     try:

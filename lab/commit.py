@@ -1,8 +1,8 @@
-"""Where the time of a commit goes.
+"""Breaks down the latency of a commit.
 
 The leader sends an entry to its followers while it writes the entry to its own disk. The entry is committed when a
-majority has it on disk. So the commit waits for the node that completes the majority: the leader with its own disk, or
-the follower that answers last.
+quorum has it on disk. So the commit waits for the node that completes the quorum, which is either the leader with its
+own disk or a follower.
 """
 
 from __future__ import annotations
@@ -17,9 +17,11 @@ _ROUNDING = 1e-6
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """The stages of a commit in seconds, as the leader measures them (see ``CommitTrace``). ``latency``: how long its
-    writer waited. ``round_trip`` and ``follower_fsync``: those of the follower whose answer completed the majority; 0
-    if the leader is alone."""
+    """The stages of a commit in seconds, as the leader measures them (see ``CommitTrace``).
+
+    ``latency`` is how long the writer waited. ``round_trip`` and ``follower_fsync`` belong to the follower whose
+    response completed the quorum, and are 0 in a single-node cluster.
+    """
 
     latency: float
     queue: float
@@ -32,20 +34,23 @@ class Commit:
 
     @classmethod
     def of(cls, trace: Mapping[str, Any], latency: float | None = None) -> Self:
-        """Read a ``CommitTrace`` that was converted to a map. Without ``latency``, that is the total time which the
-        leader measured."""
+        """Build a commit from a ``CommitTrace`` in map form. ``latency`` defaults to the total time that the leader
+        measured.
+        """
         queue, write, fsync, quorum, apply = (trace[name] for name in ("queue", "write", "fsync", "quorum", "apply"))
         waited = write + fsync + quorum
-        # A message that was sent twice can be answered before the sync that the answer mentions would have ended. Nodes
-        # that answered later than the commit had no part in it, such as those that do not vote.
-        answers = [(each["round_trip"], min(each.values())) for each in trace["followers"].values()]
-        decisive = max((answer for answer in answers if answer[0] <= waited + _ROUNDING), default=(0.0, 0.0))
+        # The response to a retransmitted message can arrive in less time than the fsync it reports, so the fsync is
+        # capped at the round trip. Nodes that responded after the commit, such as non-voters, did not contribute to it.
+        responses = [(follower["round_trip"], min(follower.values())) for follower in trace["followers"].values()]
+        decisive = max((response for response in responses if response[0] <= waited + _ROUNDING), default=(0.0, 0.0))
         return cls(trace["total"] if latency is None else latency, queue, write, fsync, quorum, apply, *decisive)
 
 
 @dataclass(frozen=True, slots=True)
 class Shares:
-    """What a commit spent its time on, in seconds. ``waiting``: for earlier commits."""
+    """The latency of a commit by cause, in seconds. ``program`` is processing time, and ``waiting`` is time spent
+    behind earlier commits.
+    """
 
     network: float
     disk: float
@@ -54,37 +59,42 @@ class Shares:
 
 
 def typical(commits: Sequence[Commit]) -> Commit:
-    """The mean of the commits whose latency is about the median. Some wait for a follower, and others for the leader's
-    disk; only the more frequent kind counts. Raises ValueError if there are no commits."""
+    """Return the mean of the commits whose latency is near the median. Raises ValueError if there are no commits.
+
+    Some commits wait for a follower and others for the leader's disk. Only the more frequent kind is averaged.
+    """
     if not commits:
         raise ValueError("there are no commits")
     ordered = sorted(commits, key=lambda commit: commit.latency)
     middle = ordered[len(ordered) * 4 // 10 : len(ordered) * 6 // 10 + 1]
     kinds: tuple[list[Commit], list[Commit]] = ([], [])
-    for each in middle:
-        kinds[each.round_trip > each.write + each.fsync].append(each)
+    for sample in middle:
+        kinds[sample.round_trip > sample.write + sample.fsync].append(sample)
     middle = max(kinds, key=len)
-    return Commit(*(sum(getattr(each, field.name) for each in middle) / len(middle) for field in fields(Commit)))
+    return Commit(*(sum(getattr(sample, field.name) for sample in middle) / len(middle) for field in fields(Commit)))
 
 
 def shares(commit: Commit, ping: float | None = None, *, alone: bool = False) -> Shares:
-    """``ping``: the round trip time of the network. If it is unknown, the program of the followers counts as network.
-    ``alone``: there was only one writer, and so no earlier commit to wait for."""
-    own = commit.write + commit.fsync
-    if commit.round_trip > own:
+    """Split the latency of a commit into network, disk, processing and queueing time.
+
+    ``ping`` is the network's round trip time. If it is unknown, the followers' processing time counts as network time.
+    ``single_writer`` means that there was no earlier commit to wait for.
+    """
+    leader_disk = commit.write + commit.fsync
+    if commit.round_trip > leader_disk:
         disk = commit.follower_fsync
         network = commit.round_trip - disk
         network = network if ping is None else min(network, ping)
     else:
-        disk, network = own, 0.0
-    waiting = 0.0 if alone else max(commit.latency - own - commit.quorum - commit.apply, 0.0)
+        disk, network = leader_disk, 0.0
+    waiting = 0.0 if alone else max(commit.latency - leader_disk - commit.quorum - commit.apply, 0.0)
     return Shares(network, disk, max(commit.latency - waiting - disk - network, 0.0), waiting)
 
 
 def saved(commit: Commit, ping: float | None = None, *, disk: float = 1.0, network: float = 1.0) -> float:
-    """The seconds that the commit would be faster if the disks and the network took only this part of their time."""
-    own = commit.write + commit.fsync
-    apart = commit.round_trip - commit.follower_fsync
-    trip = apart if ping is None else min(apart, ping)
+    """Return how many seconds faster the commit would be if disk and network times were scaled by these factors."""
+    leader_disk = commit.write + commit.fsync
+    transit = commit.round_trip - commit.follower_fsync
+    trip = transit if ping is None else min(transit, ping)
     faster = commit.round_trip - commit.follower_fsync * (1 - disk) - trip * (1 - network)
-    return max(own, commit.round_trip) - max(own * disk, faster)
+    return max(leader_disk, commit.round_trip) - max(leader_disk * disk, faster)

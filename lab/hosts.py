@@ -1,4 +1,4 @@
-"""Places of nodes on this machine: a process and a directory for each."""
+"""Hosts that run each node as a process on this machine, with its own directory."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from .trace import read
 
 
 class ProcessHost(Talker):
-    """A ``Host``."""
+    """A ``Host`` that runs its node in a child process."""
 
-    def __init__(self, name: str, folder: Path, config: dict[str, Any], inside: list[str]) -> None:
+    def __init__(self, name: str, folder: Path, config: dict[str, Any], command_prefix: list[str]) -> None:
         super().__init__(folder / f"{name}.log")
         self._config = config
-        self._traces: dict[Path, int] = {}  # one for each process, and how much of it was read
+        self._traces: dict[Path, int] = {}  # one file per process, and the offset read so far
         self._folder = folder
-        self._inside = inside
+        self._inside = command_prefix
 
     async def launch(self) -> None:
         trace = self._folder / f"{self._config['node']}.{len(self._traces)}.trace"
@@ -43,25 +43,25 @@ class ProcessHost(Talker):
 
     def rows(self) -> Iterator[Sequence[Any]]:
         for trace, offset in self._traces.items():
-            if trace.exists():  # the process may have ended before
+            if trace.exists():  # the process may have exited before creating it
                 rows, self._traces[trace] = read(trace, offset)
                 yield from rows
 
 
 def hosts(
-    names: Sequence[str], folder: Path, network: Network, election: float = 0.0, heartbeat: float = 0.0
+    names: Sequence[str], directory: Path, network: Network, election: float = 0.0, heartbeat: float = 0.0
 ) -> list[ProcessHost]:
-    """``folder``: a directory on the disk that is studied."""
-    authority = folder / "authority.pem"
+    """Create a cluster CA and a host for each node. ``directory`` is on the disk that is measured."""
+    authority = directory / "authority.pem"
     authority.touch(mode=0o600)
     authority.write_bytes(Authority.make(time.time()).dump())
     return [
         ProcessHost(
             name,
-            folder,
+            directory,
             {
                 "node": name,
-                "path": str(folder / name),
+                "path": str(directory / name),
                 "authority": str(authority),
                 "listen": network.listen(number, "raft"),
                 "echo": network.listen(number, "echo"),

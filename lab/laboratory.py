@@ -1,4 +1,4 @@
-"""Real clusters on this machine, for as long as they are studied."""
+"""Context managers that run temporary clusters on this machine."""
 
 from __future__ import annotations
 
@@ -21,24 +21,29 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def cluster(
-    experiment: Experiment, folder: Path, *, netem: bool = False, plain: bool = False
+    experiment: Experiment, directory: Path, *, netem: bool = False, plain: bool = False
 ) -> AsyncIterator[Cluster]:
-    """A cluster for this experiment. ``folder``: a directory on the disk that is studied. ``netem``: let the kernel
-    shape the links. ``plain``: nothing shapes them. Raises RuntimeError or OSError."""
+    """Run a cluster of bare Raft nodes for an experiment. Raises RuntimeError or OSError.
+
+    ``directory`` is on the disk that is measured. With ``netem``, the kernel shapes the links. With ``plain``, nothing
+    does.
+    """
     names = experiment.nodes
-    async with _place(len(names), folder, ("raft", "echo"), netem=netem, plain=plain) as (own, network):
-        places = hosts(names, own, network, experiment.election, experiment.heartbeat)
-        made = Cluster(names, places, network)
+    async with _place(len(names), directory, ("raft", "echo"), netem=netem, plain=plain) as (work_dir, network):
+        node_hosts = hosts(names, work_dir, network, experiment.election, experiment.heartbeat)
+        system = Cluster(names, node_hosts, network)
         try:
-            await made.start()
-            yield made
+            await system.start()
+            yield system
         finally:
-            await made.stop()
+            await system.stop()
 
 
 @asynccontextmanager
-async def servers(program: str, experiment: Experiment, folder: Path, *, netem: bool = False) -> AsyncIterator[Servers]:
-    """The same with the servers of a program. Raises RuntimeError or OSError."""
+async def servers(
+    program: str, experiment: Experiment, directory: Path, *, netem: bool = False
+) -> AsyncIterator[Servers]:
+    """Run a cluster of full servers of the product ``program`` for an experiment. Raises RuntimeError or OSError."""
     from aiohttp import ClientSession
 
     from .programs.program import SERVICES, Place
@@ -46,25 +51,25 @@ async def servers(program: str, experiment: Experiment, folder: Path, *, netem: 
     from .programs.servers import Servers
 
     nodes = len(experiment.nodes)
-    async with _place(nodes, folder, SERVICES, netem=netem) as (own, network), ClientSession() as client:
-        place = Place(experiment, own, network, client)
-        made = Servers(experiment, PROGRAMS[program](place), network, own)
+    async with _place(nodes, directory, SERVICES, netem=netem) as (work_dir, network), ClientSession() as client:
+        environment = Place(experiment, work_dir, network, client)
+        system = Servers(experiment, PROGRAMS[program](environment), network, work_dir)
         try:
-            await made.start()
-            yield made
+            await system.start()
+            yield system
         finally:
-            await made.stop()
+            await system.stop()
 
 
 @asynccontextmanager
 async def _place(
-    nodes: int, folder: Path, services: Sequence[str], *, netem: bool, plain: bool = False
+    nodes: int, directory: Path, services: Sequence[str], *, netem: bool, plain: bool = False
 ) -> AsyncIterator[tuple[Path, Network]]:
-    """A directory and a network for a cluster."""
-    with TemporaryDirectory(prefix="caveau-lab-", dir=folder) as own:
+    """Provide a temporary directory and a running network for a cluster."""
+    with TemporaryDirectory(prefix="caveau-lab-", dir=directory) as work_dir:
         network = Namespaces(nodes, Link()) if netem else Shim(nodes, Link(), tuple(services), plain=plain)
         try:
             await network.start()
-            yield Path(own), network
+            yield Path(work_dir), network
         finally:
             await network.stop()

@@ -1,4 +1,4 @@
-"""One direction of a TCP connection over a link: when what enters it comes out."""
+"""Models one direction of a TCP connection over a link, to compute when sent data is delivered."""
 
 from __future__ import annotations
 
@@ -8,32 +8,37 @@ from math import inf
 from .shape import Link
 
 SEGMENT = 1448
-"""Bytes of data in a packet of 1500."""
+"""The TCP payload of a 1500-byte packet."""
 RESEND = 0.2
-"""Seconds, beside a round trip, until Linux sends again what nobody has acknowledged (TCP_RTO_MIN)."""
+"""Linux retransmits unacknowledged data after this time plus a round trip (TCP_RTO_MIN)."""
 UNANSWERED = 10.0
-"""Seconds without an acknowledgement after which a connection of the cluster ends."""
+"""A cluster connection is closed after this time without an acknowledgement."""
 
 
 class Line:
-    """Packets cannot be seen here. A lost one is simulated by holding up the data until it would have been sent again.
-    If others follow it, the receiver tells what is missing, which takes a round trip. Otherwise the sender has to
-    notice that there is no answer. Jitter never changes the order.
+    """One direction of a TCP connection.
 
-    ``deaf``: the other direction is cut, so that no acknowledgements come back. What is sent then still arrives, but
-    only for as long as the sender waits for them.
+    Packets are not visible here, so a loss is simulated by delaying the data until it would have been retransmitted. If
+    other packets follow, that takes one round trip (fast retransmit), and otherwise a retransmission timeout. Jitter
+    never reorders data.
+
+    ``acks_blocked`` means that the reverse direction is cut. Data then still arrives, but only until the sender times
+    out.
     """
 
-    def __init__(self, link: Link, chance: random.Random, deaf: bool = False) -> None:
+    def __init__(self, link: Link, rng: random.Random, deaf: bool = False) -> None:
         self.link, self.deaf = link, deaf
         self.stuck = inf
-        """Since when nothing is acknowledged, although there is something to send."""
-        self._chance = chance
+        """The time since which sent data has gone unacknowledged, or inf."""
+        self._chance = rng
         self._last = 0.0
 
     def leaves(self, now: float, size: int) -> float:
-        """``size`` bytes enter at ``now``. Always after what entered earlier, so that timers keep the order. inf: they
-        have to enter again when the link works."""
+        """Return the delivery time of ``size`` bytes sent at ``now``, or inf if they must be sent again once the link
+        works.
+
+        The time is always later than that of earlier data, so that timers preserve the order.
+        """
         link = self.link
         if link.cut or self.deaf:
             self.stuck = min(self.stuck, now)
@@ -49,13 +54,16 @@ class Line:
 
     @property
     def _patience(self) -> float:
+        """The retransmission timeout in seconds."""
         return RESEND + 2 * self.link.delay
 
-    def change(self, link: Link, deaf: bool, now: float) -> bool:
-        """Returns whether what could not leave has to enter again. The sender notices that the link works with its next
-        attempt, and it waits twice as long before each."""
-        self.link, self.deaf = link, deaf
-        if link.cut or deaf or self.stuck == inf:
+    def change(self, link: Link, acks_blocked: bool, now: float) -> bool:
+        """Update the link, and return whether the blocked data must be sent again now.
+
+        The sender notices that the link works at its next retransmission, with exponential backoff.
+        """
+        self.link, self.deaf = link, acks_blocked
+        if link.cut or acks_blocked or self.stuck == inf:
             return False
         pause = self._patience
         attempt = self.stuck + pause

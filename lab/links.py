@@ -15,53 +15,58 @@ from . import namespaces
 from .relay import changes
 from .shape import Link, Pair
 
-PORTS = (23000, 31999)  # below those that the kernel gives to clients
+PORTS = (23000, 31999)  # below the ephemeral port range
 ANYBODY = -1
 
 
 class Network(Protocol):
-    """The places of nodes, numbered from 0, and their links. ``service``: the name of a port of each node."""
+    """The network of a cluster: the addresses of its nodes, numbered from 0, and their links. ``service`` names a port
+    of a node.
+    """
 
     def inside(self, node: int) -> list[str]:
-        """The beginning of a command line that runs at this place."""
+        """Return the command prefix that runs a process in the node's network."""
         ...
 
     def listen(self, node: int, service: str) -> tuple[str, int]:
-        """The address at which a node listens for other nodes."""
+        """Return the address on which a node listens for other nodes."""
         ...
 
     def reach(self, node: int, service: str, source: int = ANYBODY) -> tuple[str, int]:
-        """The address at which other nodes reach it, over a link. ``source``: the node that uses this address. Without
-        it, all can use it, if ``started`` says which processes they are."""
+        """Return the address at which the node ``source`` reaches ``node`` over their link.
+
+        Without ``source``, any node can use the address, once ``register_process`` has identified its process.
+        """
         ...
 
     def direct(self, node: int, service: str) -> tuple[str, int]:
-        """The address at which a node listens for this program, without a link."""
+        """Return the address at which the lab reaches a node directly, bypassing the links."""
         ...
 
     async def start(self) -> None: ...
 
     async def change(self, links: Mapping[Pair, Link]) -> None:
-        """From now on, these links are like that."""
+        """Apply new properties to these links."""
         ...
 
     async def started(self, node: int, process: int) -> None:
-        """The process with this number is the node."""
+        """Record the process ID of a node."""
         ...
 
     async def stop(self) -> None: ...
 
 
 def network(nodes: int, link: Link, services: tuple[str, ...], *, shim: bool) -> Network:
-    """Network namespaces if that is possible, and otherwise relays. ``shim``: always relays."""
+    """Return a network of namespaces if they are available and ``shim`` is false, and otherwise one of relays."""
     if shim or namespaces.missing(link):
         return Shim(nodes, link, services)
     return namespaces.Namespaces(nodes, link)
 
 
 class Shim:
-    """A ``Network`` on loopback. Nodes reach each other through relays. ``plain``: without them, so that the links
-    cannot change."""
+    """A ``Network`` on loopback, in which nodes reach each other through relays. With ``plain`` there are no relays,
+    and the links cannot change.
+    """
 
     def __init__(self, nodes: int, link: Link, services: tuple[str, ...], *, plain: bool = False) -> None:
         self._link = link
@@ -108,6 +113,7 @@ class Shim:
         await self._order(json.dumps({process: node}) + "\n")
 
     async def _order(self, line: str) -> None:
+        """Send a line to the relay process, if there is one."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.write(line.encode())
             await self._process.stdin.drain()
@@ -122,7 +128,7 @@ _given: set[int] = set()
 
 
 def free_port() -> int:
-    """A port that is not in use, and was not returned before."""
+    """Return a port that is not in use and was not returned before."""
     while True:
         port = random.randint(*PORTS)
         with socket.socket() as probe:

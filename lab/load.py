@@ -1,4 +1,4 @@
-"""What writers achieved while nothing changed."""
+"""Throughput and latency of writers under steady conditions."""
 
 from __future__ import annotations
 
@@ -7,13 +7,16 @@ from dataclasses import dataclass
 from .commit import Commit
 from .experiments.run import Run
 
-_KEPT = 5000  # commits at most: every n-th of all
+_KEPT = 5000  # larger runs are sampled evenly
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """``rate``: commits per second. ``latencies`` and ``longest`` in seconds. ``commits``: those with known stages.
-    ``shared``: how many commits had the same log entry, and so a single sync, on average."""
+    """The results of a steady write load. ``rate`` is commits per second, and latencies are in seconds.
+
+    ``commits`` are those whose stages are known. ``shared`` is the average number of commits per log entry, and thus
+    per fsync.
+    """
 
     writers: int
     rate: float
@@ -24,23 +27,23 @@ class Load:
 
     @classmethod
     def of(cls, run: Run) -> Load:
-        """Raises ValueError if there were no commits."""
-        done = [write for write in run.writes if write.entry]
-        traces = {(each.node, each.trace["index"]): each.trace for each in run.stages}
-        kept = done[:: -(-len(done) // _KEPT) or 1]
-        latencies = [write.ended - write.began for write in kept]
+        """Summarize the acknowledged writes of a run. Raises ValueError if there were none."""
+        acknowledged = [write for write in run.writes if write.entry]
+        traces = {(stages.node, stages.trace["index"]): stages.trace for stages in run.stages}
+        sampled = acknowledged[:: -(-len(acknowledged) // _KEPT) or 1]
+        latencies = [write.ended - write.began for write in sampled]
         commits = [
             Commit.of(traces[write.node, write.entry], latency)
-            for write, latency in zip(kept, latencies, strict=True)
+            for write, latency in zip(sampled, latencies, strict=True)
             if (write.node, write.entry) in traces
         ]
         if not commits:
             raise ValueError("there were no commits")
         return cls(
             run.writing[0].last - run.writing[0].first + 1,
-            len(done) / run.experiment.end,
+            len(acknowledged) / run.experiment.end,
             latencies,
-            max(write.ended - write.began for write in done),
+            max(write.ended - write.began for write in acknowledged),
             commits,
-            len(done) / len({write.entry for write in done}),
+            len(acknowledged) / len({write.entry for write in acknowledged}),
         )

@@ -1,7 +1,7 @@
-"""Links that the kernel delays: each node has its own network namespace, with netem on what it sends to other nodes.
+"""Links that the kernel shapes: each node has its own network namespace, with netem on its traffic to other nodes.
 
-A node has two interfaces. ``peers`` is on a bridge with the other nodes. ``lab`` is on another bridge with this
-program, without any delay. This needs root and iproute2, and for links with a delay also the kernel's sch_netem.
+A node has two interfaces. ``peers`` is on a bridge with the other nodes. ``lab`` is on another bridge with the lab
+process, without any delay. This needs root and iproute2, and for delayed links also the kernel's sch_netem.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from .shape import Link, Pair
 PORT = {"raft": 8201, "api": 8200, "echo": 8300}
 _BRIDGED = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
 _PEERS = "10.216.0"
-_LABS = [f"10.217.{n}" for n in range(256)]  # the machine itself is in one of these for every laboratory
+_LABS = [f"10.217.{n}" for n in range(256)]  # each running lab gives the host an address in one of these subnets
 
 
 def missing(link: Link) -> str:
-    """The reason why such namespaces are impossible here. Empty if they are possible."""
+    """Return why network namespaces cannot provide this link here, or "" if they can."""
     if not (shutil.which("ip") and shutil.which("tc")):
         return "no iproute2"
     if _firewalled():
@@ -42,7 +42,8 @@ def missing(link: Link) -> str:
 
 
 def _firewalled() -> bool:
-    with contextlib.suppress(OSError):  # no bridge was ever filtered here, or there is no iptables
+    """Return whether iptables drops bridged traffic, as it does on a Docker host."""
+    with contextlib.suppress(OSError):  # bridge filtering is not loaded, or there is no iptables
         if _BRIDGED.read_text().strip() == "1":
             rules = subprocess.run(["iptables", "-S", "FORWARD"], capture_output=True, text=True)
             return "-P FORWARD DROP" in rules.stdout
@@ -50,19 +51,20 @@ def _firewalled() -> bool:
 
 
 def _quietly(*command: str) -> bool:
-    """Whether it failed."""
+    """Run a command without output, and return whether it failed."""
     return subprocess.run(command, capture_output=True).returncode != 0
 
 
 async def _done(*command: str) -> str:
-    done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(command)}: {done.stderr.strip()}")
-    return done.stdout
+    """Run a command and return its output. Raises RuntimeError if it fails."""
+    process = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
+    if process.returncode:
+        raise RuntimeError(f"{' '.join(command)}: {process.stderr.strip()}")
+    return process.stdout
 
 
 def _netem(namespace: str, interface: str, link: Link) -> tuple[str, ...]:
-    """``limit``: packets under way, more than any load here has."""
+    """Return the ``tc`` command that shapes an interface. The queue limit is larger than any load here needs."""
     shape = ["delay", f"{link.delay * 1e6:.0f}us", f"{link.jitter * 1e6:.0f}us"] if link.delay else []
     loss = ["loss", f"{link.loss:.4%}"] if link.loss else []
     netem = ("root", "netem", "limit", "100000", *shape, *loss)
@@ -70,7 +72,7 @@ def _netem(namespace: str, interface: str, link: Link) -> tuple[str, ...]:
 
 
 class Namespaces:
-    """A ``Network``."""
+    """A ``Network`` of Linux network namespaces."""
 
     def __init__(self, nodes: int, link: Link) -> None:
         self._nodes = nodes
@@ -95,7 +97,7 @@ class Namespaces:
         return f"{self._nets['lab']}.{node + 1}", PORT[service]
 
     def commands(self) -> Iterator[tuple[str, ...]]:
-        """What makes them."""
+        """Yield the commands that create the bridges, namespaces and interfaces."""
         for kind, net in self._nets.items():
             bridge = f"{self._tag}{kind}"
             yield ("ip", "link", "add", bridge, "type", "bridge")
@@ -116,7 +118,7 @@ class Namespaces:
                 yield _netem(name, "peers", self._link)
 
     async def cut(self, source: int, target: int) -> None:
-        """What ``source`` sends to ``target`` is lost, and no connection ends by that."""
+        """Drop all packets from ``source`` to ``target``, without resetting connections."""
         self._cuts.add((source, target))
         await self._route("add", source, target)
 
@@ -124,9 +126,10 @@ class Namespaces:
         while self._cuts:
             await self._route("del", *self._cuts.pop())
 
-    async def _route(self, do: str, source: int, target: int) -> None:
+    async def _route(self, action: str, source: int, target: int) -> None:
+        """Add or delete (``action``) the blackhole route from ``source`` to ``target``."""
         host, _ = self.listen(target, "raft")
-        await _done("ip", "-n", self._name(source), "route", do, "blackhole", f"{host}/32")
+        await _done("ip", "-n", self._name(source), "route", action, "blackhole", f"{host}/32")
 
     async def start(self) -> None:
         used = await _done("ip", "-4", "-brief", "address")
@@ -135,10 +138,10 @@ class Namespaces:
             await _done(*command)
 
     async def started(self, node: int, process: int) -> None:
-        """It is in a namespace of its own, so nothing more has to be known."""
+        """Do nothing, because a node's namespace already identifies it."""
 
     async def change(self, links: Mapping[Pair, Link]) -> None:
-        """Raises RuntimeError if the links are to differ in more than being cut."""
+        """Apply new properties to the links. Raises RuntimeError if they differ in anything but being cut."""
         shapes = {replace(link, cut=False) for link in links.values()}
         if len(shapes) > 1:
             raise RuntimeError("with -netem, all links are alike. Without it, each can have its own delay and loss")
@@ -154,7 +157,9 @@ class Namespaces:
                 await self._route("del", *pair)
 
     async def stop(self) -> None:
-        """As far as they were made. Interfaces are deleted by name: with a namespace they would go some time later."""
+        """Delete whatever was created. Interfaces are deleted explicitly, because deleting their namespace removes them
+        only later.
+        """
         await asyncio.to_thread(self._remove)
 
     def _remove(self) -> None:

@@ -1,4 +1,4 @@
-"""A node of a cluster that is studied: the raft engine, with clients but without a server around it."""
+"""A node of a lab cluster: the Raft driver with load generators, but without a server."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .trace import Record
 
 
 class Node:
-    """``record``: takes what happens."""
+    """The commands that the lab can call on a node by name. ``record`` receives its trace rows."""
 
     def __init__(self, name: str, engine: Driver, record: Record, clock: Callable[[], float] = time.monotonic) -> None:
         self._engine = engine
@@ -27,7 +27,7 @@ class Node:
         await self._engine.open()
 
     async def add(self, node: str, address: str) -> None:
-        """Make it a member, and a voter once it has caught up."""
+        """Add a node as a member, and promote it to voter once it has caught up."""
         await self._engine.add(Server(node, address))
         while True:
             try:
@@ -36,21 +36,21 @@ class Node:
                 await asyncio.sleep(0.05)
 
     async def transfer(self, node: str) -> None:
-        """Let ``node`` lead."""
+        """Transfer leadership to ``node``."""
         await self._engine.transfer_leadership(node)
 
     async def state(self) -> dict[str, Any]:
-        """Whether it leads, and which nodes have everything that it has."""
+        """Return whether this node is the leader, its term, and the peers that have its whole log."""
         status = self._engine.status
         current = [peer.id for peer in status.peers if peer.connected and peer.match_index == status.last_index]
         return {"leading": self._engine.is_leader, "term": status.term, "current": current}
 
     async def serve(self, writers: Sequence[Sequence[Any]], readers: Sequence[Sequence[Any]]) -> None:
-        """Begin with these ``Writers`` and ``Readers``, and end the ones before."""
-        self._clients.serve([Writers(*each) for each in writers], [Readers(*each) for each in readers])
+        """Replace the running clients with these ``Writers`` and ``Readers``, given as plain sequences."""
+        self._clients.serve([Writers(*fields) for fields in writers], [Readers(*fields) for fields in readers])
 
     async def values(self, writers: Sequence[int]) -> list[float]:
-        """What a current read finds of these writers."""
+        """Return the start time of each writer's last write, from a linearizable read."""
         await self._engine.read_index()
         self._clients.record_stages()
-        return [self._clients.value(each) for each in writers]
+        return [self._clients.value(writer) for writer in writers]

@@ -1,4 +1,4 @@
-"""Processes that end with the one that started them."""
+"""Ties the lifetime of a process to that of its parent."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ _END_WITH_PARENT = 1  # PR_SET_PDEATHSIG
 
 
 def end_with_parent() -> None:
-    """Also if this process is paused then, and cannot notice the end of its input. Only Linux can do that."""
+    """Have the kernel kill this process when its parent exits, even if it is paused and cannot notice EOF. Linux
+    only.
+    """
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_END_WITH_PARENT, signal.SIGKILL)

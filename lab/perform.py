@@ -1,4 +1,4 @@
-"""Performs experiments on a cluster, real or simulated."""
+"""Runs experiments on a real or simulated cluster."""
 
 from __future__ import annotations
 
@@ -15,29 +15,29 @@ from .experiments.experiment import Clients, Experiment
 from .experiments.run import Fault, Period, Run
 from .shape import Link
 
-_SETTLES = 1.0  # seconds that a cluster has to get used to its links and disks
-_READERS = 1_000_000  # the number of the first one
+_SETTLES = 1.0  # for a cluster to adapt to its links and disks
+_READERS = 1_000_000
 
 
 class System(Protocol):
-    """A running cluster, whatever program its nodes run. ``nodes``: their names."""
+    """A running cluster of any product. ``nodes`` are the names of its nodes."""
 
     nodes: tuple[str, ...]
 
     async def leader(self) -> str:
-        """The node that leads, or the last one that did. Does not wait for an election."""
+        """Return the current leader, or the last known one. Does not wait for an election."""
         ...
 
     async def recover(self) -> None:
-        """Nothing is broken any more: wait until all nodes have everything, and the first one leads."""
+        """Wait until all nodes have caught up after the faults were removed, and the first one is the leader."""
         ...
 
     async def link(self, links: Mapping[tuple[str, str], Link]) -> None:
-        """From now on, the links between these senders and receivers are like that."""
+        """Apply new properties to the links, keyed by sender and receiver."""
         ...
 
     async def slow(self, delays: Mapping[str, float]) -> None:
-        """From now on, each sync of these nodes takes so many seconds longer."""
+        """Add a delay in seconds to every later disk sync of these nodes."""
         ...
 
     async def pause(self, node: str) -> None: ...
@@ -49,26 +49,27 @@ class System(Protocol):
     async def restart(self, node: str) -> None: ...
 
     async def serve(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
-        """These clients replace the ones before. ``readers``: by the node that they ask."""
+        """Replace the running clients. ``readers`` is keyed by the node that they query."""
         ...
 
     async def values(self, writers: Sequence[int]) -> Sequence[float]:
-        """When the last write of each of these began, as a current read finds it. Negative: there is none."""
+        """Return the start time of each writer's last write, from a linearizable read. It is negative if there is
+        none.
+        """
         ...
 
     def rows(self) -> Iterable[Sequence[Any]]:
-        """What was recorded since the last call: see ``collecting``."""
+        """Return the trace rows recorded since the last call (see ``collecting``)."""
         ...
 
 
 async def perform(experiment: Experiment, system: System, settles: float = _SETTLES) -> Run:
-    """``settles``: how many seconds the cluster has to get used to its links and disks before the experiment begins. In
-    the end, everything works again."""
+    """Run an experiment after ``settle_seconds`` of warm-up, remove all faults, and return the record of the run."""
     return await _Performance(experiment, system, Run(experiment)).perform(settles)
 
 
 class _Performance:
-    """A single one."""
+    """The state of one running experiment."""
 
     def __init__(self, experiment: Experiment, system: System, run: Run) -> None:
         self._experiment, self._system, self._run = experiment, system, run
@@ -76,12 +77,12 @@ class _Performance:
         self._time = asyncio.get_running_loop().time
         self._began = 0.0
         self._clients: tuple[tuple[Clients, ...], tuple[Clients, ...]] = (), ()
-        self._writers = self._readers = 0  # how many there were
+        self._writers = self._readers = 0  # how many have been created
         self._links, self._disks = self._conditions.links, self._conditions.disks
         self._killed: set[str] = set()
         self._paused: set[str] = set()
         self._since: dict[Holding, float] = {}
-        self._size = next(int(each.value) for each in experiment.settings if each.about == "size")
+        self._size = next(int(setting.value) for setting in experiment.settings if setting.about == "size")
 
     async def perform(self, settles: float) -> Run:
         experiment, conditions, system = self._experiment, self._conditions, self._system
@@ -95,9 +96,9 @@ class _Performance:
         await self._apply()
         steps = [(event.at, 1, event.statement) for event in experiment.events]
         steps += [(event.until, 0, event.statement) for event in experiment.events if event.until < experiment.end]
-        for at, begins, statement in sorted(steps, key=lambda step: step[:2]):
+        for at, is_start, statement in sorted(steps, key=lambda step: step[:2]):
             await self._until(at)
-            if begins:
+            if is_start:
                 conditions.begin(statement, await system.leader())
             else:
                 conditions.end(statement)
@@ -106,10 +107,11 @@ class _Performance:
         return await self._finish()
 
     async def _until(self, at: float) -> None:
+        """Sleep until ``at`` seconds after the start of the experiment."""
         await asyncio.sleep(self._began + at - self._time())
 
     async def _apply(self) -> None:
-        """Make the cluster as the conditions say."""
+        """Bring the cluster's links, disks, nodes and clients in line with the current conditions."""
         system, conditions = self._system, self._conditions
         self._note()
         if conditions.links != self._links:
@@ -133,19 +135,20 @@ class _Performance:
             await self._serve()
 
     def _note(self) -> None:
-        """Which statements have begun or ended."""
+        """Note the start time of newly active statements, and record those that have ended as faults."""
         now = self._time() - self._began
-        holding = self._conditions.holding
-        for each in [each for each in self._since if each not in holding]:
-            if (since := self._since.pop(each)) >= 0:
-                self._run.faults.append(Fault(since, now, each.text))
-        for each in holding:
-            self._since.setdefault(each, now)
+        active = self._conditions.holding
+        for statement in [statement for statement in self._since if statement not in active]:
+            if (since := self._since.pop(statement)) >= 0:
+                self._run.faults.append(Fault(since, now, statement.text))
+        for statement in active:
+            self._since.setdefault(statement, now)
 
     async def _serve(self) -> None:
+        """Replace the cluster's clients with the currently configured ones, and record their periods."""
         run, now = self._run, self._time() - self._began
         run.writing, run.reading = (
-            [each._replace(until=min(each.until, now)) for each in periods] for periods in (run.writing, run.reading)
+            [entry._replace(until=min(entry.until, now)) for entry in periods] for periods in (run.writing, run.reading)
         )
         writers: list[Writers] = []
         for clients in self._clients[0]:
@@ -153,21 +156,21 @@ class _Performance:
             writers.append(Writers(self._writers, last, clients.size or self._size, clients.pause))
             run.writing.append(Period(now, self._experiment.end, *writers[-1]))
             self._writers += clients.count
-        written = [number for each in writers for number in range(each.first, each.last + 1)] or [0]
+        written = [number for entry in writers for number in range(entry.first, entry.last + 1)] or [0]
         readers: defaultdict[str, list[Readers]] = defaultdict(list)
         leader = await self._system.leader()
         for clients in self._clients[1]:
             (nodes,) = self._conditions.resolve((clients.on,), leader)
             for number in range(clients.count):
                 node = nodes[number % len(nodes)]
-                itself = _READERS + self._readers
-                readers[node].append(Readers(itself, itself, clients.pause, written))
-                run.reading.append(Period(now, self._experiment.end, itself, itself, 0, clients.pause))
+                reader_id = _READERS + self._readers
+                readers[node].append(Readers(reader_id, reader_id, clients.pause, written))
+                run.reading.append(Period(now, self._experiment.end, reader_id, reader_id, 0, clients.pause))
                 self._readers += 1
         await self._system.serve(writers, readers)
 
     async def _finish(self) -> Run:
-        """Let everything work again, and look whether all is there."""
+        """Remove all faults, wait for recovery, read the final values, and collect the run."""
         system, run = self._system, self._run
         ended = self._time() - self._began
         await system.serve((), {})

@@ -1,5 +1,6 @@
-"""The results as SVG files. Their colours follow the reader's light or dark theme. Needs matplotlib, which is in the
-extra ``lab``."""
+"""Draws the results as SVG charts that follow the reader's light or dark theme. Needs matplotlib, from the extra
+``lab``.
+"""
 
 from __future__ import annotations
 
@@ -45,39 +46,42 @@ img{width:100%;margin:1rem 0}</style>
 """
 
 
-def draw(folder: Path, findings: Findings, text: Sequence[str]) -> Path:
-    """Write the pictures to a directory, and a page with them and ``text``. Returns the page."""
+def draw(directory: Path, findings: Findings, text: Sequence[str]) -> Path:
+    """Write the charts to a directory, along with an HTML page that shows them and ``text``. Returns the page's
+    path.
+    """
     commit = typical(findings.loads[0].commits)
-    with _figure(folder / "commit.svg", 2.6) as axes:
+    with _figure(directory / "commit.svg", 2.6) as axes:
         _timeline(axes, commit, findings.ping, alone=True)
-    with _figure(folder / "load.svg", 2.8) as axes:
+    with _figure(directory / "load.svg", 2.8) as axes:
         _loads(axes, findings)
     names = ["commit", "load", "prediction"]
     if len(findings.waits) > 1:
         names.insert(2, "faults")
-        with _figure(folder / "faults.svg", 1.2 + 0.4 * len(findings.waits)) as axes:
+        with _figure(directory / "faults.svg", 1.2 + 0.4 * len(findings.waits)) as axes:
             _faults(axes, findings)
-    with _figure(folder / "prediction.svg", 3.2) as axes:
+    with _figure(directory / "prediction.svg", 3.2) as axes:
         _prediction(axes, findings.forecasts[-1])
-    return _page(folder, text, names)
+    return _page(directory, text, names)
 
 
-def draw_running(folder: Path, commits: Sequence[Commit], text: Sequence[str]) -> Path:
-    """The same for the last commits of a running server."""
-    with _figure(folder / "commit.svg", 2.6) as axes:
+def draw_running(directory: Path, commits: Sequence[Commit], text: Sequence[str]) -> Path:
+    """Write the chart and the page for the latest commits of a running server. Returns the page's path."""
+    with _figure(directory / "commit.svg", 2.6) as axes:
         _timeline(axes, typical(commits), None, alone=False)
-    return _page(folder, text, ["commit"])
+    return _page(directory, text, ["commit"])
 
 
-def _page(folder: Path, text: Sequence[str], names: Sequence[str]) -> Path:
-    page = folder / "index.html"
-    paragraphs = "".join(f"<p>{html.escape(each)}</p>\n" for each in text)
+def _page(directory: Path, text: Sequence[str], names: Sequence[str]) -> Path:
+    page = directory / "index.html"
+    paragraphs = "".join(f"<p>{html.escape(paragraph)}</p>\n" for paragraph in text)
     page.write_text(_PAGE + paragraphs + "".join(f'<img src="{name}.svg" alt="{_ALT[name]}">\n' for name in names))
     return page
 
 
 @contextmanager
 def _figure(path: Path, height: float) -> Iterator[Axes]:
+    """Yield the axes of a new figure, and save it as a theme-aware SVG file afterwards."""
     with mpl.rc_context(_STYLE):
         figure = Figure(figsize=(8, height), layout="constrained")
         yield figure.subplots()
@@ -97,26 +101,28 @@ def _legend(axes: Axes, names: Sequence[str]) -> None:
 
 
 def _timeline(axes: Axes, commit: Commit, ping: float | None, *, alone: bool) -> None:
-    """What the leader and the follower do while a commit waits for them."""
+    """Draw what the leader and the decisive follower do during a commit."""
     parts = shares(commit, ping, alone=alone)
-    own = commit.write + commit.fsync
-    sent = commit.latency - own - commit.quorum - commit.apply
+    leader_disk = commit.write + commit.fsync
+    sent = commit.latency - leader_disk - commit.quorum - commit.apply
     committed = commit.latency - commit.apply
-    noticed = sent + max(own, commit.round_trip)
+    noticed = sent + max(leader_disk, commit.round_trip)
     rows = {
         "leader": [
-            ("program" if alone else "waiting", 0.0, sent), ("disk", sent, own),
+            ("program" if alone else "waiting", 0.0, sent), ("disk", sent, leader_disk),
             ("program", noticed, commit.latency - noticed),
         ]
     }  # fmt: skip
     if commit.round_trip:
-        apart = commit.round_trip - commit.follower_fsync
-        way = (apart if ping is None else min(apart, ping)) / 2
-        work = apart - 2 * way
+        transit = commit.round_trip - commit.follower_fsync
+        one_way = (transit if ping is None else min(transit, ping)) / 2
+        work = transit - 2 * one_way
         rows["follower"] = [
-            ("network", sent, way), ("program", sent + way, work), ("disk", sent + way + work, commit.follower_fsync),
-            ("network", sent + way + work + commit.follower_fsync, way),
-        ]  # fmt: skip
+            ("network", sent, one_way),
+            ("program", sent + one_way, work),
+            ("disk", sent + one_way + work, commit.follower_fsync),
+            ("network", sent + one_way + work + commit.follower_fsync, one_way),
+        ]
     for y, pieces in enumerate(rows.values()):
         for name, begins, length in pieces:
             axes.barh(y, length * 1000, left=begins * 1000, height=0.5, color=_COLOURS[name])
@@ -133,6 +139,7 @@ def _timeline(axes: Axes, commit: Commit, ping: float | None, *, alone: bool) ->
 
 
 def _loads(axes: Axes, findings: Findings) -> None:
+    """Draw the latency breakdown for each number of writers."""
     for y, load in enumerate(findings.loads):
         commit = typical(load.commits)
         parts, left = shares(commit, findings.ping, alone=load.writers == 1), 0.0
@@ -141,7 +148,10 @@ def _loads(axes: Axes, findings: Findings) -> None:
             axes.barh(y, width, left=left, height=0.6, color=colour)
             left += width
         axes.annotate(duration(commit.latency), (left, y), xytext=(5, 0), textcoords="offset points", va="center")
-    names = [f"{each.writers} writer{'s' * (each.writers > 1)}\n{each.rate:,.0f} commits/s" for each in findings.loads]
+    names = [
+        f"{result.writers} writer{'s' * (result.writers > 1)}\n{result.rate:,.0f} commits/s"
+        for result in findings.loads
+    ]
     axes.set_yticks(range(len(names)), names)
     axes.invert_yaxis()
     axes.margins(x=0.1)
@@ -151,6 +161,7 @@ def _loads(axes: Axes, findings: Findings) -> None:
 
 
 def _faults(axes: Axes, findings: Findings) -> None:
+    """Draw the longest write outage for each fault."""
     for y, wait in enumerate(findings.waits.values()):
         axes.barh(y, wait * 1000, height=0.6, color=_COLOURS["waiting"])
         axes.annotate(duration(wait), (wait * 1000, y), xytext=(5, 0), textcoords="offset points", va="center")
@@ -161,17 +172,18 @@ def _faults(axes: Axes, findings: Findings) -> None:
     axes.set_title("The longest time that a writer waits", pad=8)
 
 
-def _prediction(axes: Axes, found: Forecast) -> None:
+def _prediction(axes: Axes, forecast: Forecast) -> None:
+    """Draw the measured and the predicted latency distribution."""
     percent = range(101)
     for name, values, colour in (
-        ("measured", found.measured, _COLOURS["network"]),
-        ("predicted from network and disk alone", found.predicted, _COLOURS["disk"]),
+        ("measured", forecast.measured, _COLOURS["network"]),
+        ("predicted from network and disk alone", forecast.predicted, _COLOURS["disk"]),
     ):
         axes.plot(percent, [quantile(values, q / 100) * 1000 for q in percent], color=colour, linewidth=2, label=name)
     axes.set_ylim(bottom=0)
     axes.set_xlim(0, 100)
     axes.set_xlabel("commits, from the fastest to the slowest, in percent")
     axes.set_ylabel("milliseconds")
-    lost = f", if {found.loss * 100:g} % of the packets are lost" if found.loss else ""
+    lost = f", if {forecast.loss * 100:g} % of the packets are lost" if forecast.loss else ""
     axes.set_title(f"What commits take, measured and predicted{lost}", pad=8)
     axes.legend(frameon=False, loc="upper left")

@@ -1,9 +1,9 @@
-"""A node in a process of its own, which reads orders from standard input.
+"""Runs a node in its own process, which reads commands from standard input.
 
     python -m caveau.lab.process '{"node": "n1", ...}'
 
-Each order is a line of JSON, and gets a line of JSON as its answer. The orders are the methods of ``Process``. The
-process ends when its input does.
+Each command is a line of JSON that names a method of ``NodeProcess``, and gets a line of JSON in response. The process
+exits at the end of its input.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class SlowFile:
 
 
 class SlowDirectory(Directory):
-    """A ``Disk`` of such files."""
+    """A ``Disk`` whose files are ``SlowFile`` objects."""
 
     def __init__(self, path: Path, delay: Callable[[], float]) -> None:
         super().__init__(path)
@@ -89,6 +89,7 @@ class Process(Node):
 
     @classmethod
     async def make(cls, config: dict[str, Any]) -> Self:
+        """Create a node with a certificate from the cluster CA named in ``config``."""
         authority = Authority.load(await asyncio.to_thread(Path(config["authority"]).read_bytes))
         tls = TlsContexts((ALPN,))
         await tls.use(authority.credentials(config["node"], time.time()))
@@ -99,12 +100,13 @@ class Process(Node):
         await super().open()
 
     async def slow(self, delay: float) -> None:
-        """From now on, each sync takes ``delay`` seconds longer."""
+        """Add ``delay`` seconds to every later disk sync."""
         self._delay = delay
 
     async def ping(self, host: str, port: int, size: int, count: int, seconds: float) -> list[float]:
-        """Round trip times to another node's echo, for requests of ``size`` bytes. Ends after ``count`` or
-        ``seconds``."""
+        """Return the round trip times of ``size``-byte requests to another node's echo port. Stops after ``count``
+        requests or ``seconds``.
+        """
         reader, writer = await asyncio.open_connection(host, port)
         message = size.to_bytes(_HEAD, "big") + os.urandom(size)
         trips: list[float] = []
@@ -117,20 +119,22 @@ class Process(Node):
         return trips
 
     async def sync(self, size: int, count: int) -> list[float]:
-        """How long ``count`` durable writes of ``size`` bytes take, on the disk of the log and done in the same way."""
+        """Return the durations of ``count`` durable writes of ``size`` bytes, made like the log's and on the same
+        disk.
+        """
         return await asyncio.to_thread(self._sync, size, count)
 
     def _sync(self, size: int, count: int) -> list[float]:
-        room = max(1 << 20, size)
+        file_size = max(1 << 20, size)
         directory = SlowDirectory(self._path / "probe", lambda: self._delay)
-        file = directory.create("probe", room)
+        file = directory.create("probe", file_size)
         data, offset, times = os.urandom(size), 0, []
         for _ in range(count):
             began = time.monotonic()
             file.write(data, offset)
             file.sync()
             times.append(time.monotonic() - began)
-            offset = offset + size if offset + 2 * size <= room else 0
+            offset = offset + size if offset + 2 * size <= file_size else 0
         file.close()
         directory.remove("probe")
         directory.close()
@@ -138,6 +142,7 @@ class Process(Node):
 
 
 async def _echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Acknowledge each length-prefixed message with a short response."""
     try:
         while True:
             await reader.readexactly(int.from_bytes(await reader.readexactly(_HEAD), "big"))
@@ -150,13 +155,13 @@ async def main(config: str) -> None:
     node = await Process.make(json.loads(config))
     loop = asyncio.get_running_loop()
     while line := await loop.run_in_executor(None, sys.stdin.readline):
-        order = json.loads(line)
-        act: Callable[..., Awaitable[object]] = getattr(node, order.pop("do"))
+        command = json.loads(line)
+        method: Callable[..., Awaitable[object]] = getattr(node, command.pop("do"))
         try:
-            answer = {"answer": await act(**order)}
+            response = {"answer": await method(**command)}
         except (StoreError, MembershipRefused, OSError) as error:
-            answer = {"error": f"{type(error).__name__}: {error}"}
-        print(json.dumps(answer), flush=True)
+            response = {"error": f"{type(error).__name__}: {error}"}
+        print(json.dumps(response), flush=True)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The processes of a cluster."""
+"""The child processes of a lab cluster."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ class Program:
                 stdout=asyncio.subprocess.PIPE if self.talks else log,
                 stderr=log,
                 limit=_LINE,
-                start_new_session=True,  # Ctrl-C is for the lab alone, which then ends its processes
+                start_new_session=True,  # Ctrl-C goes only to the lab, which then stops its processes
             )
 
+    # whether standard output carries responses instead of going to the log
     talks = False
 
     @property
@@ -47,11 +48,12 @@ class Program:
             self._process.send_signal(number)
 
     def tell(self, line: str) -> None:
-        """Send a line to its standard input."""
+        """Write a line to the process's standard input."""
         if self.running and self._process is not None and self._process.stdin is not None:
             self._process.stdin.write(line.encode() + b"\n")
 
     async def gone(self) -> None:
+        """Wait for the process to exit."""
         if self._process is not None:
             await self._process.wait()
 
@@ -60,11 +62,12 @@ class Program:
         await self.gone()
 
     def last_words(self) -> str:
+        """Return the end of the process's log."""
         return self._log.read_text(errors="replace")[-2000:]
 
 
 class Talker(Program):
-    """A ``node``, which takes orders."""
+    """A ``lab.process`` child, which accepts commands as JSON lines."""
 
     talks = True
 
@@ -72,28 +75,33 @@ class Talker(Program):
         super().__init__(log)
         self._turn = asyncio.Lock()
 
-    async def ask(self, do: str, **what: Any) -> Any:
-        """Send an order, and return the answer. Raises RuntimeError with the error of the node. The answer is read even
-        if the caller is cancelled, because it would otherwise be taken for that of the next order."""
-        exchange = asyncio.ensure_future(self._exchange({"do": do} | what))
-        exchange.add_done_callback(lambda done: done.cancelled() or done.exception())  # nobody may be waiting any more
+    async def ask(self, method: str, **arguments: Any) -> Any:
+        """Call a method of the node and return its result. Raises RuntimeError with the node's error.
+
+        The response is read even if the caller is cancelled, because it would otherwise be mistaken for that of the
+        next command.
+        """
+        exchange = asyncio.ensure_future(self._exchange({"do": method} | arguments))
+        # retrieve the error even if nobody waits
+        exchange.add_done_callback(lambda done: done.cancelled() or done.exception())
         return await asyncio.shield(exchange)
 
-    async def _exchange(self, order: dict[str, Any]) -> Any:
+    async def _exchange(self, command: dict[str, Any]) -> Any:
         process = self._process
         assert process is not None
         assert process.stdin is not None
         assert process.stdout is not None
         async with self._turn, asyncio.timeout(_PATIENCE):
-            process.stdin.write(json.dumps(order).encode() + b"\n")
+            process.stdin.write(json.dumps(command).encode() + b"\n")
             line = await process.stdout.readline()
         if not line:
             raise RuntimeError(f"the node has ended: {self.last_words()}")
-        answer = json.loads(line)
-        if "error" in answer:
-            raise RuntimeError(answer["error"])
-        return answer["answer"]
+        response = json.loads(line)
+        if "error" in response:
+            raise RuntimeError(response["error"])
+        return response["answer"]
 
 
 def python(module: str, *arguments: str) -> list[str]:
+    """Return the command line that runs a module of this package."""
     return [sys.executable, "-m", f"{__package__}.{module}", *arguments]

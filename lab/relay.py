@@ -1,13 +1,17 @@
-"""Links for users without special rights: a TCP relay in front of each node, which delays all data.
+"""Slow links without privileges: a TCP relay in front of each node delays all data.
 
     python -m caveau.lab.relay '[["127.0.0.1", 23001, "127.0.0.1", 23002, 0, 1]]'
 
-A route consists of the address where the relay listens, the address behind it, and the numbers of the nodes that it
-connects. The relay prints ``ready`` when it listens, and ends with its standard input. Each line of input changes
-links: ``[[0, 1, 0.0005, 0, 0, false]]`` is the link from node 0 to node 1, with the fields of ``Link``. If the nodes of
-a program all know each other by the same address, the first node of a route is -1. ``{"4711": 0}`` then says that the
-process 4711 is node 0, so that the relay recognizes its connections. The bandwidth is unlimited. The relay itself takes
-about 0.1 ms for each round trip, and part of a processor. Measured round trips include this."""
+A route consists of the relay's listen address, the upstream address, and the numbers of the two nodes that it connects.
+The relay prints ``ready`` when it is listening, and exits at the end of its standard input.
+
+Each line of input changes links: ``[[0, 1, 0.0005, 0, 0, false]]`` is the link from node 0 to node 1, with the fields
+of ``Link``. If all nodes of a product reach a node at the same address, the source node of the route is -1. ``{"4711":
+0}`` then declares that process 4711 is node 0, so that the relay can attribute its connections.
+
+Bandwidth is unlimited. The relay itself adds about 0.1 ms per round trip, which the measurements include, and uses some
+CPU.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +31,11 @@ from .sockets import Receiver, owner
 
 Route = tuple[str, int, str, int, int, int]
 
-_FULL = 4 << 20  # bytes that a sender can send over a link that is cut, before it has to wait
+_FULL = 4 << 20  # buffered on a cut link before the sender is blocked
 
 
 class End(Receiver):
-    """One side of a connection that is relayed. ``open``: where it is while it is."""
+    """One side of a relayed connection. It is in the set ``open`` for as long as it is open."""
 
     def __init__(self, line: Line, open: set[End]) -> None:
         super().__init__()
@@ -39,17 +43,18 @@ class End(Receiver):
         self._open = open
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
-        self._held: deque[bytes] = deque()  # what has entered a link that is cut
+        self._held: deque[bytes] = deque()  # data sent while the link is cut
         self._other: End | None = None
         self.port: asyncio.Future[int] = self._loop.create_future()
-        """Of the program at this side."""
+        """The port of the process connected to this side."""
 
     def wait(self) -> None:
-        """Read nothing until there is another side."""
+        """Stop reading until ``join`` connects the other side."""
         if self._transport is not None:
             self._transport.pause_reading()
 
     def join(self, other: End) -> None:
+        """Connect the other side and resume reading."""
         self._other = other
         if self._transport is not None:
             self._transport.resume_reading()
@@ -61,15 +66,15 @@ class End(Receiver):
         self.port.set_result(transport.get_extra_info("peername")[1])
         self._open.add(self)
 
-    def move(self, link: Link, deaf: bool, open: set[End]) -> None:
-        """It has turned out to be on another link, before anything was sent."""
-        self.line.change(link, deaf, self._loop.time())
+    def move(self, link: Link, acks_blocked: bool, open: set[End]) -> None:
+        """Reassign this side to another link, before any data has been sent."""
+        self.line.change(link, acks_blocked, self._loop.time())
         self._open.discard(self)
         self._open = open
         open.add(self)
 
     def arrived(self, data: bytes, waited: float = 0.0) -> None:
-        """Nothing: the end."""
+        """Schedule the delivery of received data, or buffer it while the link is cut. Empty data means EOF."""
         at = self.line.leaves(self._loop.time() - waited, len(data))
         if at < inf:
             self._loop.call_at(at, self._over, data)
@@ -86,11 +91,12 @@ class End(Receiver):
         if not self._held:
             self._open.discard(self)
 
-    def changed(self, link: Link, deaf: bool) -> None:
-        if not self.line.change(link, deaf, self._loop.time()):
+    def changed(self, link: Link, acks_blocked: bool) -> None:
+        """Apply new link properties, and resend the buffered data if the link works again."""
+        if not self.line.change(link, acks_blocked, self._loop.time()):
             return
-        held, self._held = self._held, deque()
-        for data in held:
+        buffered, self._held = self._held, deque()
+        for data in buffered:
             self.arrived(data)
         if self._transport is None or self._transport.is_closing():
             self._open.discard(self)
@@ -98,6 +104,7 @@ class End(Receiver):
             self._transport.resume_reading()
 
     def _give_up(self, since: float) -> None:
+        """Abort both sides if the link has been blocked continuously from ``since`` until now."""
         if self.line.stuck == since:
             for end in (self, self._other):
                 if end is not None:
@@ -112,7 +119,7 @@ class End(Receiver):
             self._other.put(data)
 
     def put(self, data: bytes) -> None:
-        """Nothing: the end."""
+        """Write data to this side's socket, or close it if ``data`` is empty."""
         if self._transport is None or self._transport.is_closing():
             return
         if data:
@@ -122,11 +129,11 @@ class End(Receiver):
 
 
 class Relays:
-    """Each listens at the first address of its route, for the second."""
+    """The relays of all routes. Each listens on the first address of its route and forwards to the second."""
 
-    def __init__(self, routes: list[Route], chance: random.Random) -> None:
+    def __init__(self, routes: list[Route], rng: random.Random) -> None:
         self._routes = routes
-        self._chance = chance
+        self._chance = rng
         self._links: defaultdict[Pair, Link] = defaultdict(Link)
         self._ends: defaultdict[Pair, set[End]] = defaultdict(set)
         self._processes: dict[int, int] = {}
@@ -135,9 +142,9 @@ class Relays:
 
     async def start(self) -> None:
         loop = asyncio.get_running_loop()
-        for at, port, host, behind, source, target in self._routes:
-            accept = partial(self._accept, host, behind, (source, target), port)
-            self._listening.append(await loop.create_server(accept, at, port))
+        for listen_host, port, host, upstream_port, source, target in self._routes:
+            accept = partial(self._accept, host, upstream_port, (source, target), port)
+            self._listening.append(await loop.create_server(accept, listen_host, port))
 
     def close(self) -> None:
         for server in self._listening:
@@ -147,29 +154,30 @@ class Relays:
                 end.abort()
 
     def change(self, links: Mapping[Pair, Link]) -> None:
-        """From now on, old and new connections have these links."""
+        """Apply new link properties to existing and future connections."""
         self._links |= links
         for source, target in {*links, *((target, source) for source, target in links)}:
             for end in set(self._ends[source, target]):
                 end.changed(self._links[source, target], self._links[target, source].cut)
 
     def recognize(self, processes: Mapping[int, int]) -> None:
-        """``processes``: the nodes by the number of their processes."""
+        """Register which node each process ID belongs to."""
         self._processes |= processes
 
     def _end(self, pair: Pair) -> End:
-        deaf = self._links[pair[::-1]].cut
-        return End(Line(self._links[pair], self._chance, deaf), self._ends[pair])
+        acks_blocked = self._links[pair[::-1]].cut
+        return End(Line(self._links[pair], self._chance, acks_blocked), self._ends[pair])
 
-    def _accept(self, host: str, port: int, pair: Pair, at: int) -> End:
-        """``at``: the relay's own port."""
+    def _accept(self, host: str, port: int, pair: Pair, relay_port: int) -> End:
+        """Accept a connection on ``relay_port`` and start connecting to the upstream address."""
         near = self._end(pair)
-        task = asyncio.create_task(self._dial(near, host, port, pair, at))
+        task = asyncio.create_task(self._dial(near, host, port, pair, relay_port))
         self._dialing.add(task)
         task.add_done_callback(self._dialing.discard)
         return near
 
-    async def _dial(self, near: End, host: str, port: int, pair: Pair, at: int) -> None:
+    async def _dial(self, near: End, host: str, port: int, pair: Pair, relay_port: int) -> None:
+        """Connect upstream and join both sides. If the route has no fixed source, find it from the client's process."""
         client = await near.port
         near.wait()
         try:
@@ -178,21 +186,21 @@ class Relays:
             near.put(b"")
             return
         if pair[0] < 0 and self._processes:
-            process = owner(client, at, self._processes)
-            if process is None:  # it has ended, or is not known yet: it will try again
+            process = owner(client, relay_port, self._processes)
+            if process is None:  # it has exited or is not registered yet, and will reconnect
                 near.abort()
                 far.abort()
                 return
             source, target = self._processes[process], pair[1]
-            there, back = self._links[source, target], self._links[target, source]
-            near.move(there, back.cut, self._ends[source, target])
-            far.move(back, there.cut, self._ends[target, source])
+            forward, reverse = self._links[source, target], self._links[target, source]
+            near.move(forward, reverse.cut, self._ends[source, target])
+            far.move(reverse, forward.cut, self._ends[target, source])
         far.join(near)
         near.join(far)
 
 
 def changes(links: Mapping[Pair, Link]) -> str:
-    """A line of input."""
+    """Encode link changes as a line of input for the relay process."""
     return json.dumps([[*pair, link.delay, link.jitter, link.loss, link.cut] for pair, link in links.items()]) + "\n"
 
 
@@ -201,15 +209,15 @@ async def main(routes: str) -> None:
     await relays.start()
     print("ready", flush=True)
     while line := await asyncio.to_thread(sys.stdin.readline):
-        order = json.loads(line)
-        if isinstance(order, dict):
-            relays.recognize({int(process): node for process, node in order.items()})
+        command = json.loads(line)
+        if isinstance(command, dict):
+            relays.recognize({int(process): node for process, node in command.items()})
         else:
-            relays.change({(source, target): Link(*link) for source, target, *link in order})
+            relays.change({(source, target): Link(*link) for source, target, *link in command})
     relays.close()
 
 
 if __name__ == "__main__":
-    # select(2) wakes within microseconds of the time asked for; epoll, and uvloop, count in milliseconds.
+    # select(2) has microsecond resolution, while epoll and uvloop round timeouts to milliseconds.
     with asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selectors.SelectSelector())) as runner:
         runner.run(main(sys.argv[1]))

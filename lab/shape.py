@@ -1,17 +1,20 @@
-"""What is studied: a cluster, and the links and disks below it."""
+"""The parameters of a lab cluster and of its links and disks."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 
 Pair = tuple[int, int]
-"""The numbers of the nodes from and to which a link leads."""
+"""The numbers of a link's source and target nodes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A link between two nodes. ``delay``: seconds one way. ``jitter``: maximum deviation from it in both directions,
-    evenly distributed. ``loss``: the part of the packets that is lost, from 0 to 1. ``cut``: nothing arrives."""
+    """A link between two nodes.
+
+    ``delay`` is the one-way delay in seconds, and ``jitter`` the maximum uniform deviation from it in either direction.
+    ``loss`` is the fraction of packets lost, from 0 to 1. If ``cut`` is set, nothing arrives.
+    """
 
     delay: float = 0.0
     jitter: float = 0.0
@@ -24,13 +27,13 @@ class Link:
 
     @property
     def shaped(self) -> bool:
+        """Whether the link has any delay, loss or cut."""
         return self != Link()
 
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A cluster. ``disk_delay``: seconds that each sync takes longer than it would. ``size``: bytes that each commit
-    writes."""
+    """The parameters of a cluster. ``disk_delay`` is the extra seconds per sync, and ``size`` the bytes per commit."""
 
     nodes: int = 3
     link: Link = field(default_factory=Link)

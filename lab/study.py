@@ -1,5 +1,6 @@
-"""The experiments that explain what a commit takes: with more writers, with worse links and disks, and without some of
-the nodes."""
+"""The built-in series of experiments on commit latency: with more writers, with worse links and disks, and with node
+failures.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +23,18 @@ from .shape import Link, Site
 
 WRITERS = (1, 8, 64)
 LOSS = 0.01
-"""The loss that is also studied if the links have none."""
+"""The packet loss that is studied in addition if the links have none."""
 SLOW = 0.02
-"""Seconds that the syncs of a single slow disk take longer."""
-_ELECTION = 3.0  # seconds, with the time before it
+"""The extra sync delay of the single slow disk."""
+_ELECTION = 3.0  # length of a run in which the leader is killed, including the time before
 _ATTEMPTS = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Effort:
-    """``seconds`` for each load. ``probes``: measured round trips and syncs. ``deaths`` of the leader."""
+    """How thoroughly to measure: ``seconds`` per load, the number of round trip and sync ``probes``, and how many times
+    the leader is killed (``deaths``).
+    """
 
     seconds: float
     probes: int
@@ -53,10 +56,12 @@ class Forecast:
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """``busy``: whether other programs used the processors. ``ping``: median round trip time. ``forecasts``: for the
-    links as they are, and for links that lose packets. ``waits``: the longest time that a writer had to wait, by what
-    had failed. ``slow``: one writer, while the disk of the "leader" or of a "follower" is slow. All times are in
-    seconds."""
+    """The results of a study. All times are in seconds.
+
+    ``busy`` means that other processes were using the CPUs. ``ping`` is the median round trip time. ``forecasts`` are
+    for the configured links and for lossy ones. ``waits`` is a writer's longest wait, by fault. ``slow`` is the load of
+    one writer while the disk of the "leader" or a "follower" is slow.
+    """
 
     site: Site
     busy: bool
@@ -68,67 +73,75 @@ class Findings:
 
 
 async def study(
-    given: Experiment, folder: Path, say: Callable[[str], None], effort: Effort, *, netem: bool = False
+    base: Experiment, directory: Path, progress: Callable[[str], None], effort: Effort, *, netem: bool = False
 ) -> Findings:
-    """``given``: what the cluster is like. ``folder``: a directory on the disk that is studied. ``say``: called with
-    each step. ``netem``: let the kernel shape the links. Raises RuntimeError or OSError if something cannot be
-    measured."""
+    """Run the study on a temporary cluster with the settings of ``base``. Raises RuntimeError or OSError if a
+    measurement fails.
+
+    ``directory`` is on the disk that is measured. ``progress`` is called for each step. With ``netem``, the kernel
+    shapes the links.
+    """
     busy = os.getloadavg()[0] > (os.cpu_count() or 1) / 2
-    site = _site(given)
-    say(f"starting {site.nodes} {'nodes' if site.nodes > 1 else 'node'}")
-    async with cluster(given, folder, netem=netem, plain=not site.link.shaped) as running:
-        tries = _Tries(given, running, site)
-        say("measuring commits")
-        alone, parts = await tries.sequential(effort)
-        loads = [alone, *[await tries.load(effort.seconds, f"writers = {writers}") for writers in WRITERS[1:]]]
-        forecasts = [Forecast(site.link.loss, alone.latencies, predict(parts))]
-        waits = {_name(site.link.loss): alone.longest}
+    site = _site(base)
+    progress(f"starting {site.nodes} {'nodes' if site.nodes > 1 else 'node'}")
+    async with cluster(base, directory, netem=netem, plain=not site.link.shaped) as running:
+        trials = _Tries(base, running, site)
+        progress("measuring commits")
+        single, parts = await trials.sequential(effort)
+        loads = [single, *[await trials.load(effort.seconds, f"writers = {writers}") for writers in WRITERS[1:]]]
+        forecasts = [Forecast(site.link.loss, single.latencies, predict(parts))]
+        waits = {_name(site.link.loss): single.longest}
         if site.nodes > 1 and site.link.shaped and not site.link.loss:
-            say("losing packets")
-            load, lossy = await tries.sequential(replace(effort, seconds=2 * effort.seconds), f"loss = {LOSS:%}")
+            progress("losing packets")
+            load, lossy = await trials.sequential(replace(effort, seconds=2 * effort.seconds), f"loss = {LOSS:%}")
             forecasts.append(Forecast(LOSS, load.latencies, predict(lossy)))
             waits[_name(LOSS)] = load.longest
         slow: dict[str, Load] = {}
         if site.nodes > 2:
-            say("slowing disks")
-            for whose in ("follower", "leader"):
-                delay = f"disk-delay {whose} = {(site.disk_delay + SLOW) * 1000:g}ms"
-                slow[whose] = await tries.load(effort.seconds / 2, delay)
-            say("killing nodes")
-            waits["a follower dies"] = await tries.kill("follower", effort.seconds)
-            outages = [await tries.kill("leader", _ELECTION) for _ in range(effort.deaths)]
+            progress("slowing disks")
+            for role in ("follower", "leader"):
+                delay = f"disk-delay {role} = {(site.disk_delay + SLOW) * 1000:g}ms"
+                slow[role] = await trials.load(effort.seconds / 2, delay)
+            progress("killing nodes")
+            waits["a follower dies"] = await trials.kill("follower", effort.seconds)
+            outages = [await trials.kill("leader", _ELECTION) for _ in range(effort.deaths)]
             waits["the leader dies"] = quantile(outages, 0.5)
     trips = [trip for follower in parts.trips for trip in follower]
     return Findings(site, busy, quantile(trips, 0.5) if trips else 0.0, loads, forecasts, waits, slow)
 
 
 def _name(loss: float) -> str:
+    """Return the label for a packet loss rate."""
     return f"{loss * 100:g} % of the packets are lost" if loss else "nothing fails"
 
 
-def _site(given: Experiment) -> Site:
-    conditions = Conditions(given)
-    size = next(int(each.value) for each in given.settings if each.about == "size")
+def _site(base: Experiment) -> Site:
+    """Return the cluster parameters that an experiment starts with."""
+    conditions = Conditions(base)
+    size = next(int(setting.value) for setting in base.settings if setting.about == "size")
     link = next(iter(conditions.links.values()), Link())
-    return Site(len(given.nodes), link, conditions.disks[given.nodes[0]], size)
+    return Site(len(base.nodes), link, conditions.disks[base.nodes[0]], size)
 
 
 class _Tries:
-    """Experiments on the same cluster, one after another."""
+    """Runs experiments on the same cluster, one after another."""
 
-    def __init__(self, given: Experiment, running: Cluster, site: Site) -> None:
+    def __init__(self, base: Experiment, running: Cluster, site: Site) -> None:
         self._running = running
         self._site = site
-        self._lines = [f"nodes = {' '.join(given.nodes)}", *(each.text for each in given.settings), "writers = 1"]
+        self._lines = [f"nodes = {' '.join(base.nodes)}", *(setting.text for setting in base.settings), "writers = 1"]
 
     def _read(self, seconds: float, *lines: str) -> Experiment:
+        """Build an experiment of ``seconds`` from the base settings and ``lines``."""
         return read("\n".join([*self._lines, *lines, f"at {seconds:.6f}s: end"]))
 
     async def _run(self, seconds: float, *lines: str) -> Run:
         return await perform(self._read(seconds, *lines), self._running, settles=0.1)
 
     async def load(self, seconds: float, *lines: str) -> Load:
-        """One writer, unless the lines say otherwise."""
+        """Measure a steady load, of one writer unless ``lines`` say otherwise. Retries if the leader changes or nothing
+        is written.
+        """
         for _ in range(_ATTEMPTS):
             run = await self._run(seconds, *lines)
             nodes = {write.node for write in run.writes if write.entry}
@@ -139,8 +152,10 @@ class _Tries:
         raise RuntimeError("this machine is too busy: it stands still for so long that the leader changes")
 
     async def sequential(self, effort: Effort, *lines: str) -> tuple[Load, Parts]:
-        """One writer, and the parts of its commits. They are measured before and after it, because other programs may
-        slow down the machine."""
+        """Measure one writer, and the disk and network baseline.
+
+        The baseline is measured before and after the load, because other processes may slow the machine down.
+        """
         await self.load(effort.seconds / 10, *lines)
         before = await self._parts(effort, *lines)
         load = await self.load(effort.seconds, *lines)
@@ -152,10 +167,10 @@ class _Tries:
         await self._running.slow(conditions.disks)
         return await self._running.parts(self._site.size, effort.probes // 2)
 
-    async def kill(self, whose: str, seconds: float) -> float:
-        """The longest time that one writer waited when this node was killed."""
+    async def kill(self, role: str, seconds: float) -> float:
+        """Kill the node with this role, and return the longest time that a writer waited."""
         while True:
-            run = await self._run(seconds, f"at {seconds / 3:.6f}s: kill {whose}")
+            run = await self._run(seconds, f"at {seconds / 3:.6f}s: kill {role}")
             if any(write.entry and write.ended > run.faults[-1].since for write in run.writes):
                 return MEASURES["wait"].of(run)
-            seconds *= 2  # nobody has been elected yet
+            seconds *= 2  # no leader has been elected yet

@@ -1,5 +1,4 @@
-"""The measured commits as a CSV file, for spreadsheets and notebooks. Times are in milliseconds, if nothing else is
-said."""
+"""Writes the measurements as CSV, for spreadsheets and notebooks. Times are in milliseconds unless stated otherwise."""
 
 from __future__ import annotations
 
@@ -18,15 +17,18 @@ Row = dict[str, str | int | float]
 
 
 def studied(findings: Findings) -> Iterator[Row]:
-    loads = [("", load) for load in findings.loads] + [(whose, load) for whose, load in findings.slow.items()]
+    """Yield a row for each commit of a study."""
+    loads = [("", load) for load in findings.loads] + [(role, load) for role, load in findings.slow.items()]
     for slow, load in loads:
         for commit in load.commits:
             yield {"writers": load.writers, "slow_disk": slow, **_row(commit, findings.ping, alone=load.writers == 1)}
 
 
 def performed(run: Run) -> Iterator[Row]:
-    """The commits of an experiment. ``at_ms``: when the writer began. Other programs do not tell their stages."""
-    traces = {(each.node, each.trace["index"]): each.trace for each in run.stages}
+    """Yield a row for each commit of an experiment. ``at_ms`` is when the write started. Other products do not report
+    stages.
+    """
+    traces = {(stages.node, stages.trace["index"]): stages.trace for stages in run.stages}
     for write in run.writes:
         row: Row = {"writer": write.client, "leader": write.node, "at_ms": round(write.began * 1000, 4)}
         if trace := traces.get((write.node, write.entry)):
@@ -35,9 +37,9 @@ def performed(run: Run) -> Iterator[Row]:
             yield row | {"latency_ms": round((write.ended - write.began) * 1000, 4)}
 
 
-def outcomes(found: Iterable[Outcome]) -> Iterator[Row]:
-    """The measures of many runs, one in each line. Times are in seconds."""
-    for outcome in found:
+def outcomes(results: Iterable[Outcome]) -> Iterator[Row]:
+    """Yield a row with the measures of each run. Times are in seconds."""
+    for outcome in results:
         row: Row = {"run": outcome.number}
         row.update(outcome.measures)
         row["not as expected"] = "; ".join(outcome.failed)
@@ -45,21 +47,21 @@ def outcomes(found: Iterable[Outcome]) -> Iterator[Row]:
 
 
 def running(traces: Iterable[Mapping[str, Any]]) -> Iterator[Row]:
-    """``traces``: as the server sends them."""
+    """Yield a row for each commit trace from a running server."""
     for trace in traces:
         yield {"index": trace["index"], "bytes": trace["size"], **_row(Commit.of(trace))}
 
 
 def _row(commit: Commit, ping: float | None = None, *, alone: bool = False) -> Row:
-    """First the latency and its shares, which add up to it, and then the stages."""
+    """Return the columns of a commit: its latency, the components that add up to it, and its stages."""
     times = {"latency": commit.latency} | asdict(shares(commit, ping, alone=alone)) | asdict(commit)
     return {f"{name}_ms": round(seconds * 1000, 4) for name, seconds in times.items()}
 
 
 def write(path: Path, rows: Iterable[Row]) -> None:
-    """All rows have the same columns."""
-    found = list(rows)
+    """Write rows, which must all have the same columns, to a CSV file."""
+    all_rows = list(rows)
     with path.open("w", newline="") as file:
-        table = csv.DictWriter(file, list(found[0]) if found else ["latency_ms"])
+        table = csv.DictWriter(file, list(all_rows[0]) if all_rows else ["latency_ms"])
         table.writeheader()
-        table.writerows(found)
+        table.writerows(all_rows)

@@ -1,6 +1,6 @@
-"""What a node records while it is studied: rows with a kind, which ``experiments.collecting`` puts together.
+"""Records a node's events as trace rows, which ``experiments.collecting`` assembles.
 
-All times are those of the machine's monotonic clock, which is the same for all nodes.
+All times are from the machine's monotonic clock, which all nodes share.
 """
 
 from __future__ import annotations
@@ -19,14 +19,15 @@ from ..storage.raft.transport.messages import Message
 from .experiments.witness import seen
 
 Record = Callable[[tuple[Any, ...]], object]
-"""Takes a row. Its first value is the kind."""
+"""A function that records a trace row, whose first value is its kind."""
 
-_LATER = 0.001  # seconds
+_LATER = 0.001
 
 
 class TraceFile:
-    """A new file of rows. They are written a moment later, so that this does not delay what is being measured. A killed
-    process loses only its last millisecond."""
+    """Appends trace rows to a new file. Writes are deferred by a millisecond so as not to delay what is measured, which
+    is all that a killed process loses.
+    """
 
     def __init__(self, path: Path) -> None:
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
@@ -43,7 +44,7 @@ class TraceFile:
 
 
 def read(path: Path, offset: int) -> tuple[list[Sequence[Any]], int]:
-    """The rows from ``offset`` on, and the offset after them. The last one may be incomplete."""
+    """Return the complete rows from ``offset`` on, and the offset after them."""
     rows = msgpack.Unpacker()
     with path.open("rb") as file:
         file.seek(offset)
@@ -52,7 +53,7 @@ def read(path: Path, offset: int) -> tuple[list[Sequence[Any]], int]:
 
 
 class Watched:
-    """A ``Transport`` that records what goes through another one, and a ``Listener`` that records who leads."""
+    """A ``Transport`` wrapper that records messages, and a ``Listener`` that records leader changes."""
 
     def __init__(self, node: str, transport: Transport, record: Record, clock: Callable[[], float]) -> None:
         self._node, self._transport, self._record, self._clock = node, transport, record, clock
@@ -95,7 +96,7 @@ class Watched:
 
 
 class Mapped:
-    """A ``Transport`` that reaches each node at an address of its own, because there is a link between."""
+    """A ``Transport`` wrapper that replaces each peer's address with that of the link to it."""
 
     def __init__(self, transport: Transport, addresses: dict[str, str]) -> None:
         self._transport, self._addresses = transport, addresses
@@ -103,4 +104,4 @@ class Mapped:
         self.can_send, self.close = transport.can_send, transport.close
 
     def set_peers(self, others: Sequence[Server]) -> None:
-        self._transport.set_peers([Server(each.id, self._addresses[each.id], each.voter) for each in others])
+        self._transport.set_peers([Server(peer.id, self._addresses[peer.id], peer.voter) for peer in others])

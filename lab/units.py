@@ -1,4 +1,4 @@
-"""Times as people read them."""
+"""Formats durations for display."""
 
 from __future__ import annotations
 
@@ -8,5 +8,5 @@ def duration(seconds: float) -> str:
 
 
 def digits(seconds: float) -> int:
-    """How many decimals the milliseconds of this time have."""
+    """Return the number of decimals with which to show this duration in milliseconds."""
     return 0 if seconds >= 0.02 else 1 if seconds >= 0.002 else 2

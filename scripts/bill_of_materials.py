@@ -1,4 +1,4 @@
-"""Lists what a release contains, in the format CycloneDX 1.6 (ECMA-424), from the lock files."""
+"""Builds the software bill of materials (CycloneDX 1.6, ECMA-424) of a release from the lock files."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from typing import Any
 from packaging.requirements import Requirement
 
 PIN = re.compile(r"^(\w.*?) *\\\n(?: +--hash.*\n)*((?: +#.*\n)*)", re.MULTILINE)
-"""A library in a lock file. Comments name what needs it."""
+"""A pinned library in a lock file, followed by comments that name its dependents."""
 
 
 def bill_of_materials(source: Path, version: str) -> dict[str, Any]:
-    """``source``: the folder with the lock files."""
-    page = list(web_page(source))
-    needed = {name for name, _, _ in locked(source / "requirements-server.lock")}  # the others are for some features
+    """Return the CycloneDX document for a version. ``source`` is the directory with the lock files."""
+    ui_components = list(web_page(source))
+    needed = {name for name, _, _ in locked(source / "requirements-server.lock")}  # the others are optional extras
     libraries = list(locked(source / "requirements-runtime.lock"))
     caveau = described("application", "caveau", f"pkg:pypi/caveau@{version}", "Apache-2.0")
     components = [
@@ -26,32 +26,33 @@ def bill_of_materials(source: Path, version: str) -> dict[str, Any]:
         | {"scope": "required" if name in needed else "optional"}
         for name, pinned, _ in libraries
     ]
-    uses = {each["name"]: set[str]() for each in (caveau, *components)}
-    for component, (_, _, users) in zip(components, libraries, strict=True):
-        for user in users:
-            uses[user].add(component["bom-ref"])
-    uses["caveau"] |= {each["bom-ref"] for each in page}
+    uses = {entry["name"]: set[str]() for entry in (caveau, *components)}
+    for component, (_, _, dependents) in zip(components, libraries, strict=True):
+        for dependent in dependents:
+            uses[dependent].add(component["bom-ref"])
+    uses["caveau"] |= {entry["bom-ref"] for entry in ui_components}
     return {
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
         "version": 1,
         "metadata": {"component": caveau},
-        "components": components + page,
+        "components": components + ui_components,
         "dependencies": [
-            {"ref": each["bom-ref"], "dependsOn": sorted(uses[each["name"]])} for each in (caveau, *components)
+            {"ref": entry["bom-ref"], "dependsOn": sorted(uses[entry["name"]])} for entry in (caveau, *components)
         ],
     }
 
 
 def described(kind: str, name: str, purl: str, expression: object) -> dict[str, Any]:
-    """A component. ``expression``: its licence in the terms of SPDX, if it says that."""
-    found = {"type": kind, "bom-ref": purl, "name": name, "version": purl.rpartition("@")[2], "purl": purl}
-    return found | ({"licenses": [{"expression": expression}]} if expression else {})
+    """Return a CycloneDX component. ``expression`` is its SPDX licence expression, if it declares one."""
+    component = {"type": kind, "bom-ref": purl, "name": name, "version": purl.rpartition("@")[2], "purl": purl}
+    return component | ({"licenses": [{"expression": expression}]} if expression else {})
 
 
 def locked(file: Path) -> Iterator[tuple[str, str, list[str]]]:
-    """The name and the version of each library, and the names of those that need it. Some are only for other versions
-    of Python or other systems."""
+    """Yield the name, version and dependents of each library in a lock file, except those for other platforms or Python
+    versions.
+    """
     for text, comments in PIN.findall(file.read_text()):
         requirement = Requirement(text)
         if requirement.marker is None or requirement.marker.evaluate():
@@ -60,10 +61,10 @@ def locked(file: Path) -> Iterator[tuple[str, str, list[str]]]:
 
 
 def web_page(source: Path) -> Iterator[dict[str, Any]]:
-    """The libraries that are in the files of the web page."""
+    """Yield a component for each npm library that is bundled into the web UI."""
     packages = json.loads((source / "ui" / "package-lock.json").read_text())["packages"]
-    for place, package in packages.items():
-        if place and not package.get("dev"):
-            name = place.rpartition("node_modules/")[2]
+    for path, package in packages.items():
+        if path and not package.get("dev"):
+            name = path.rpartition("node_modules/")[2]
             purl = f"pkg:npm/{name.replace('@', '%40')}@{package['version']}"
             yield described("library", name, purl, package.get("license"))

@@ -1,4 +1,4 @@
-"""Builds the package with setuptools, which would also add what is left in ``build/`` from an older version."""
+"""A setuptools build backend that removes ``build/`` first, so that stale files do not end up in the wheel."""
 
 import shutil
 

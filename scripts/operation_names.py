@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Compare the OpenAPI documents of Vault and Caveau: which operations have other names, and which only Vault has.
+"""Compare the OpenAPI documents of Vault and Caveau, and list the operations that have other IDs or that only Vault
+has.
 
     vault read -format=raw sys/internal/specs/openapi generic_mount_paths=true >vault.json
     scripts/operation_names.py vault.json caveau.json
 
-Both servers need the same mounts. What differs belongs into server/mounts/operation_names.txt.
+Both servers need the same mounts. Record the differences in server/mounts/operation_names.txt.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _METHODS = frozenset({"get", "post", "patch", "delete"})
 
 
 def operations(file: str) -> dict[tuple[str, str], str]:
-    """The names of all operations, by path without the names of its parameters, and method."""
+    """Return the operation IDs in an OpenAPI file, keyed by (path without parameter names, method)."""
     return {
         (re.sub(r"\{\w+\}", "{}", re.sub(r"\{(\w+)_mount_path\}", r"<\1>", path)), method): item[method]["operationId"]
         for path, item in json.loads(Path(file).read_text())["paths"].items()
@@ -28,7 +29,7 @@ def operations(file: str) -> dict[tuple[str, str], str]:
 
 def main(vault: str, caveau: str) -> int:
     theirs, ours = operations(vault), operations(caveau)
-    different = [each for each in sorted(theirs) if ours.get(each) != theirs[each]]
+    different = [key for key in sorted(theirs) if ours.get(key) != theirs[key]]
     for path, method in different:
         print(f"{method:6} {path}  {theirs[path, method]}  {ours.get((path, method), '(missing)')}")
     print(f"{len(theirs) - len(different)} of {len(theirs)} operations have the same name")

@@ -1,4 +1,4 @@
-"""Write the table of the server's packages into docs/design.md: what each holds, and what it imports.
+"""Write the table of the server's packages, with their purpose and their imports, into docs/design.md.
 
 The order is that of the layers in pyproject.toml, which ``lint-imports`` checks. Imports for type annotations count.
 """
@@ -17,14 +17,14 @@ BEGIN, END = "<!-- begin packages -->\n", "<!-- end packages -->\n"
 
 
 def packages() -> list[str]:
-    """The packages, and the modules beside them, from the top layer to the bottom."""
+    """Return the server's packages and top-level modules, from the top layer to the bottom."""
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    (layers,) = [each["layers"] for each in contracts if each.get("containers") == ["caveau.server"]]
+    (layers,) = [contract["layers"] for contract in contracts if contract.get("containers") == ["caveau.server"]]
     return [name for layer in layers for name in layer.split(" | ")]
 
 
 def imported(file: Path) -> Iterator[str]:
-    """The packages of the server that a file imports."""
+    """Yield the server packages that a file imports."""
     depth = len(file.relative_to(SERVER).parts)
     for node in ast.walk(ast.parse(file.read_text())):
         if isinstance(node, ast.ImportFrom) and node.level == depth:
@@ -32,20 +32,21 @@ def imported(file: Path) -> Iterator[str]:
 
 
 def table() -> str:
+    """Return the Markdown table of packages."""
     rows, below = [], packages()
     while below:
         name = below.pop(0)
         files = sorted((SERVER / name).rglob("*.py")) or [SERVER / f"{name}.py"]
-        holds = (ast.get_docstring(ast.parse(files[0].read_text())) or "").partition("\n\n")[0].replace("\n", " ")
+        summary = (ast.get_docstring(ast.parse(files[0].read_text())) or "").partition("\n\n")[0].replace("\n", " ")
         others = ", ".join(
-            f"`{each}`" for each in sorted({each for file in files for each in imported(file)} & {*below})
+            f"`{package}`" for package in sorted({package for file in files for package in imported(file)} & {*below})
         )
-        rows.append(f"| `{name}{'/' if len(files) > 1 else '.py'}` | {holds.replace('``', '`')} | {others} |\n")
+        rows.append(f"| `{name}{'/' if len(files) > 1 else '.py'}` | {summary.replace('``', '`')} | {others} |\n")
     return "| in `server/` | holds | imports |\n|---|---|---|\n" + "".join(rows)
 
 
 def page() -> str:
-    """The page with the current table."""
+    """Return the text of docs/design.md with an up-to-date table."""
     before, _, rest = PAGE.read_text().partition(BEGIN)
     return before + BEGIN + table() + END + rest.partition(END)[2]
 

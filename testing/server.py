@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     import hvac
 
 _START_SECONDS = 60.0
-_END_SECONDS = 20.0  # longer than the server waits for requests in progress
+_END_SECONDS = 20.0  # longer than the server waits for in-flight requests
 
 
 class Server:
@@ -33,15 +33,24 @@ class Server:
     def __init__(self, *arguments: str) -> None:
         """Start the server. ``arguments`` are added to the command line of ``caveau server -dev``. Raises RuntimeError
         with the log if it does not start."""
-        # without a name, so that nothing is left if the test run is killed
+        # An anonymous file, so that nothing is left behind if the test run is killed.
         self._log = tempfile.TemporaryFile()  # noqa: SIM115  # until ``close``
-        with tempfile.TemporaryDirectory(prefix="caveau-test-") as folder:
-            told = Path(folder, "cluster.json")
+        with tempfile.TemporaryDirectory(prefix="caveau-test-") as directory:
+            cluster_file = Path(directory, "cluster.json")
             command = [
                 # -P: the project may have a module with the name of one in the standard library, such as secrets.py
-                sys.executable, "-P", "-m", "caveau", "server", "-dev", "-dev-control",
-                "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token", f"-dev-cluster-json={told}", *arguments,
-            ]  # fmt: skip
+                sys.executable,
+                "-P",
+                "-m",
+                "caveau",
+                "server",
+                "-dev",
+                "-dev-control",
+                "-dev-listen-address=127.0.0.1:0",
+                "-dev-no-store-token",
+                f"-dev-cluster-json={cluster_file}",
+                *arguments,
+            ]
             self._process = subprocess.Popen(  # noqa: S603  # ours
                 command,
                 stdin=subprocess.PIPE,
@@ -49,17 +58,17 @@ class Server:
                 stderr=self._log,
                 process_group=0,  # Ctrl-C is for the tests, which may continue in a debugger
             )
-            ends = time.monotonic() + _START_SECONDS
-            while not told.exists():
-                if self._process.poll() is not None or time.monotonic() > ends:
+            deadline = time.monotonic() + _START_SECONDS
+            while not cluster_file.exists():
+                if self._process.poll() is not None or time.monotonic() > deadline:
                     text = self.log
                     self.close()
                     raise RuntimeError(f"the server did not start:\n{text}")
                 time.sleep(0.005)
-            found = json.loads(told.read_bytes())
-        self.address: str = found["nodes"][0]["api_address"]
-        self.token: str = found["root_token"]
-        self._ca_file: str = found["ca_cert_path"]  # of -dev-tls
+            cluster = json.loads(cluster_file.read_bytes())
+        self.address: str = cluster["nodes"][0]["api_address"]
+        self.token: str = cluster["root_token"]
+        self._ca_file: str = cluster["ca_cert_path"]  # of -dev-tls
         self._faults = 0
 
     def __enter__(self) -> Self:
@@ -81,9 +90,11 @@ class Server:
 
     @property
     def environment(self) -> dict[str, str]:
-        """``VAULT_ADDR`` and ``VAULT_TOKEN``, for programs under test, and with ``-dev-tls`` also ``VAULT_CACERT``."""
-        found = {"VAULT_ADDR": self.address, "VAULT_TOKEN": self.token}
-        return found | {"VAULT_CACERT": self._ca_file} if self._ca_file else found
+        """``VAULT_ADDR`` and ``VAULT_TOKEN`` for applications under test, and with ``-dev-tls`` also
+        ``VAULT_CACERT``.
+        """
+        variables = {"VAULT_ADDR": self.address, "VAULT_TOKEN": self.token}
+        return variables | {"VAULT_CACERT": self._ca_file} if self._ca_file else variables
 
     @property
     def client(self) -> hvac.Client:
@@ -99,19 +110,23 @@ class Server:
 
     @property
     def log(self) -> str:
-        """What the server has logged so far."""
+        """The server's log output so far."""
         descriptor = self._log.fileno()
-        return os.pread(descriptor, os.fstat(descriptor).st_size, 0).decode(errors="replace")  # the server writes on
+        # pread leaves the offset alone, because the server is still writing
+        return os.pread(descriptor, os.fstat(descriptor).st_size, 0).decode(errors="replace")
 
     @property
     def requests(self) -> list[str]:
-        """The latest 10,000 requests since the last reset, such as ``GET secret/data/shop/db``. Those of ``seed`` and
-        the like are among them."""
-        found: list[str] = self._send("GET", "sys/dev/requests")["requests"]
-        return found
+        """The latest 10,000 requests since the last reset, such as ``GET secret/data/shop/db``, including those of
+        helpers such as ``seed``.
+        """
+        entries: list[str] = self._send("GET", "sys/dev/requests")["requests"]
+        return entries
 
     def write(self, path: str, data: Mapping[str, Any] | list[dict[str, Any]]) -> Any:
-        """Send a request with the root token, and return the JSON answer. Raises RuntimeError for an error status."""
+        """Send a POST request with the root token, and return the JSON response. Raises RuntimeError for an error
+        status.
+        """
         return self._send("POST", path, data)
 
     def _send(self, method: str, path: str, data: Any = None) -> Any:
@@ -125,10 +140,10 @@ class Server:
             )
         with contextlib.closing(connection):
             connection.request(method, f"/v1/{path}", json.dumps(data), {"X-Vault-Token": self.token})
-            answer = connection.getresponse()
-            raw = answer.read()
-        if answer.status >= 400:
-            raise RuntimeError(f"{path}: {answer.status} {raw.decode(errors='replace')}")
+            response = connection.getresponse()
+            raw = response.read()
+        if response.status >= 400:
+            raise RuntimeError(f"{path}: {response.status} {raw.decode(errors='replace')}")
         return json.loads(raw or b"null")
 
     def seed(self, secrets_: Mapping[str, Mapping[str, Any]]) -> None:
@@ -136,13 +151,13 @@ class Server:
         mounts = self._send("GET", "sys/mounts")["data"]
         for path, data in secrets_.items():
             name = path.strip("/")
-            mount = next((each for each in mounts if name.startswith(each)), "")  # none is within another
+            mount = next((prefix for prefix in mounts if name.startswith(prefix)), "")  # mounts are never nested
             if not mount:
                 raise RuntimeError(f"there is no mount for {path}: enable it first")
             if (mounts[mount]["options"] or {}).get("version") == "2":
                 if name.startswith(f"{mount}data/"):
-                    right = mount + name.removeprefix(f"{mount}data/")
-                    warnings.warn(f"seed adds data/ itself. For {name} of the API, give it {right}", stacklevel=2)
+                    corrected = mount + name.removeprefix(f"{mount}data/")
+                    warnings.warn(f"seed adds data/ itself. For {name} of the API, give it {corrected}", stacklevel=2)
                 name, data = f"{mount}data/{name.removeprefix(mount)}", {"data": data}
             self.write(quote(name), data)
 
@@ -155,7 +170,7 @@ class Server:
         self.write("sys/dev/reset", {})
 
     def seal(self) -> None:
-        """Seal the server. It answers every request with 503 until ``reset``."""
+        """Seal the server. It returns 503 for every request until ``reset``."""
         self.write("sys/seal", {})
 
     def expired_token(self) -> str:
@@ -165,7 +180,7 @@ class Server:
         return token
 
     def advance(self, seconds: float) -> None:
-        """Move the server's clock until the next ``reset``. Tokens and leases expire as if the time had passed."""
+        """Advance the server's clock until the next ``reset``. Tokens and leases expire as if the time had passed."""
         self.write("sys/dev/advance", {"seconds": seconds})
 
     @contextlib.contextmanager
@@ -177,16 +192,16 @@ class Server:
 
     @contextlib.contextmanager
     def slow(self, seconds: float, path: str = "*", times: int | None = None) -> Iterator[None]:
-        """Delay answers by ``seconds``. ``path`` and ``times`` are the same as for ``failing``."""
+        """Delay responses by ``seconds``. ``path`` and ``times`` are the same as for ``failing``."""
         with self._faulty({"delay": seconds, "path": path}, times):
             yield
 
     @contextlib.contextmanager
     def _faulty(self, fault: dict[str, Any], times: int | None) -> Iterator[None]:
-        """Faults can be nested, and then all apply."""
+        """Inject a fault for the duration of the block. Faults can be nested, and then all apply."""
         if times is not None:
             fault["times"] = times
-        outer: list[Any] = [None] * self._faults  # as they are
+        outer: list[Any] = [None] * self._faults  # None leaves an outer fault unchanged
         self.write("sys/dev/fail", [*outer, fault])
         self._faults += 1
         try:

@@ -1,5 +1,5 @@
-"""Experiments that users write: a short text says what a cluster is like, and what happens to it when.
+"""User-defined experiments: a short text describes a cluster and a schedule of faults.
 
-``language`` reads such a text into an ``experiment``. While it runs, ``conditions`` knows which links, disks and nodes
-work, and how well. The result is a ``run``.
+``language`` parses the text into an ``experiment``. While it runs, ``conditions`` tracks the state of the links, disks
+and nodes. The result is a ``run``.
 """

@@ -1,16 +1,14 @@
-"""Puts together what the nodes have recorded. A row begins with its kind. Then come the fields of:
+"""Assembles a run from the trace rows of the nodes. A row starts with its kind, followed by these fields:
 
-======== =======================================================
-write    ``Write``
-read     ``Read``
-stages   the time, the node, its ``STAGES``, and for each follower the round trip and its sync
-turn     ``Turn``
-sent     ``Message``, without the time when it was received
-received ``Message``, without the time when it was sent
-failed   the time, the node, and why it takes no part any more
-======== =======================================================
+    write     those of ``Write``
+    read      those of ``Read``
+    stages    the time, the node, its ``STAGES``, and each follower's round trip and fsync
+    turn      those of ``LeaderChange``
+    sent      those of ``Message``, without the receive time
+    received  those of ``Message``, without the send time
+    failed    the time, the node, and why it has failed
 
-Times are those of the machine's monotonic clock.
+Times are from the machine's monotonic clock.
 """
 
 from __future__ import annotations
@@ -25,8 +23,10 @@ from .run import STAGES, Message, Read, Run, Stages, Turn, Write, Wrong
 
 
 def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Sequence[float]) -> None:
-    """Add the rows to ``run``, which began at ``began``. ``values``: when the last write of each writer began, as it is
-    found afterwards."""
+    """Add the trace rows to ``run``, which started at ``began``, and check for lost writes and stale reads.
+
+    ``values`` holds the start time of each writer's last write, as read after the experiment.
+    """
     end = run.experiment.end
     sent: defaultdict[tuple[str, str], deque[Message]] = defaultdict(deque)
     received: defaultdict[tuple[str, str], list[Message]] = defaultdict(list)
@@ -67,32 +67,37 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     run.turns.sort()
     run.wrong += _lost(run, [value - began for value in values])
     run.wrong += _stale(run)
-    # What was answered after the end was answered without any faults.
+    # Requests that finished after the end did so without faults, so they are dropped.
     run.writes = [write for write in run.writes if write.ended < end]
     run.reads = [read for read in run.reads if read.ended < end]
     entries = {(write.node, write.entry) for write in run.writes}
-    run.stages = [each for each in run.stages if (each.node, each.trace["index"]) in entries]
+    run.stages = [stages for stages in run.stages if (stages.node, stages.trace["index"]) in entries]
 
 
 def _paired(sent: deque[Message], received: Iterable[Message]) -> Iterable[Message]:
-    """Each with the time when it was received. They arrive in order; those that are missing were lost. The first ones
-    may have been sent before the experiment."""
+    """Yield each sent message with its receive time filled in.
+
+    Messages arrive in order, so skipped ones were lost. The first ones received may have been sent before the
+    experiment.
+    """
     for arrived in received:
-        likely = takewhile(lambda message: message.sent <= arrived.received, sent)  # noqa: B023  # used at once
-        found = next((place for place, message in enumerate(likely) if _same(message, arrived)), None)
-        if found is not None:
-            for _ in range(found):
+        # consumed immediately
+        candidates = takewhile(lambda message: message.sent <= arrived.received, sent)  # noqa: B023  # used eagerly
+        position = next((index for index, message in enumerate(candidates) if _same(message, arrived)), None)
+        if position is not None:
+            for _ in range(position):
                 yield sent.popleft()
             yield sent.popleft()._replace(received=arrived.received)
     yield from sent
 
 
 def _same(message: Message, arrived: Message) -> bool:
-    """Apart from the times when they were sent and received."""
+    """Return whether two messages are equal apart from their send and receive times."""
     return message[:3] == arrived[:3] and message[5:] == arrived[5:]
 
 
 def _lost(run: Run, values: Sequence[float]) -> list[Wrong]:
+    """Return a violation if an acknowledged write is missing from the final values."""
     last: dict[int, float] = {}
     for write in run.writes:
         if write.entry:
@@ -102,19 +107,20 @@ def _lost(run: Run, values: Sequence[float]) -> list[Wrong]:
 
 
 def _stale(run: Run) -> list[Wrong]:
+    """Return a violation if a read returned an older value than one that was acknowledged before the read started."""
     ends: defaultdict[int, list[float]] = defaultdict(list)
     begins: defaultdict[int, list[float]] = defaultdict(list)
-    for write in run.writes:  # in the order of their ends
+    for write in run.writes:  # sorted by end time
         if write.entry:
             ends[write.client].append(write.ended)
             begins[write.client].append(max([write.began, *begins[write.client][-1:]]))
-    found: list[Read] = []
+    stale_reads: list[Read] = []
     for read in run.reads:
         before = bisect_left(ends[read.writer], read.began)
         if read.entry and before and read.found < begins[read.writer][before - 1] - 1e-6:
-            found.append(read)
-    if not found:
+            stale_reads.append(read)
+    if not stale_reads:
         return []
-    first = min(found, key=lambda read: read.began)
-    where = f"at {first.began:.3f} s on {first.node}"
-    return [Wrong("a read found an older value than was acknowledged", len(found), where)]
+    first = min(stale_reads, key=lambda read: read.began)
+    location = f"at {first.began:.3f} s on {first.node}"
+    return [Wrong("a read found an older value than was acknowledged", len(stale_reads), location)]

@@ -1,4 +1,4 @@
-"""What the statements that hold at a moment mean for each link, disk and node."""
+"""Derives the state of each link, disk and node from the statements that are currently active."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from ..shape import Link
 from .experiment import Clients, Experiment, Group, Statement
 
 _ENDS = {"heal": "partition", "resume": "pause", "restart": "kill"}
-"""Statements that end others."""
+"""Maps a keyword to the kind of statement that it ends."""
 
 
 @dataclass(frozen=True, slots=True)
 class Holding:
-    """A statement with the names of its nodes, which were not known before it began to hold."""
+    """An active statement, with its roles (such as ``leader``) resolved to node names at the time it became active."""
 
     statement: Statement
     groups: tuple[Group, ...]
@@ -29,9 +29,11 @@ class Holding:
 
 
 class Conditions:
-    """``links``: by the names of the sender and the receiver. ``disks``: how many seconds syncs take longer. ``paused``
-    and ``killed``: nodes. ``holding``: the statements that hold now, but ``settings`` only until others replace
-    them."""
+    """The current state of an experiment.
+
+    ``links`` is keyed by sender and receiver. ``disks`` holds each node's extra sync delay in seconds. ``paused`` and
+    ``killed`` are node names. ``active`` lists the active statements, where later ones override earlier ones.
+    """
 
     def __init__(self, experiment: Experiment) -> None:
         self._nodes = experiment.nodes
@@ -46,56 +48,60 @@ class Conditions:
             self.begin(statement, experiment.nodes[0])
 
     def begin(self, statement: Statement, leader: str) -> None:
-        """``leader``: the node that leads now, or the last one that did."""
+        """Activate a statement. ``leader`` is the current leader, or the last known one."""
         groups = self.resolve(statement.groups, leader)
         if ended := _ENDS.get(statement.about):
             self.holding = [
-                each
-                for each in self.holding
-                if each.statement.about != ended or (groups and each.groups[0][0] not in groups[0])
+                active
+                for active in self.holding
+                if active.statement.about != ended or (groups and active.groups[0][0] not in groups[0])
             ]
         elif statement.about in _ENDS.values() and statement.about != "partition":
-            self.holding += [Holding(statement, ((node,),)) for node in groups[0]]  # each can end by itself
+            # one per node, so that each can be ended separately
+            self.holding += [Holding(statement, ((node,),)) for node in groups[0]]
         else:
             self.holding.append(Holding(statement, groups))
         self._find()
 
     def end(self, statement: Statement) -> None:
-        self.holding = [each for each in self.holding if each.statement is not statement]
+        """Deactivate a statement."""
+        self.holding = [active for active in self.holding if active.statement is not statement]
         self._find()
 
     def resolve(self, groups: tuple[Group, ...], leader: str) -> tuple[Group, ...]:
-        """The names of the nodes."""
+        """Replace roles such as ``leader`` and ``others`` in the groups with node names."""
         followers = tuple(node for node in self._nodes if node != leader)
-        known = {
+        roles = {
             "leader": (leader,),
             "followers": followers,
             "follower": tuple(node for node in followers if node not in self.killed | self.paused)[:1],
             "all": self._nodes,
         }
-        found = [{node for name in group for node in known.get(name, (name,))} for group in groups]
-        others = set(self._nodes).difference(*found)
-        found = [names - {"others"} | (others if "others" in names else set()) for names in found]
-        return tuple(tuple(node for node in self._nodes if node in names) for names in found)
+        resolved = [{node for name in group for node in roles.get(name, (name,))} for group in groups]
+        others = set(self._nodes).difference(*resolved)
+        resolved = [names - {"others"} | (others if "others" in names else set()) for names in resolved]
+        return tuple(tuple(node for node in self._nodes if node in names) for names in resolved)
 
     def _find(self) -> None:
-        """Later statements replace earlier ones."""
+        """Recompute the links, disks, nodes and clients from the active statements. Later statements override earlier
+        ones.
+        """
         trips, jitters, losses = (dict.fromkeys(permutations(self._nodes, 2), 0.0) for _ in range(3))
         cut: set[tuple[str, str]] = set()
         self.disks = dict.fromkeys(self._nodes, 0.0)
         self.paused, self.killed = set(), set()
-        for each in self.holding:
-            value = each.statement.value
-            nodes = each.groups[0] if each.groups else self._nodes
-            match each.statement.about:
+        for active in self.holding:
+            value = active.statement.value
+            nodes = active.groups[0] if active.groups else self._nodes
+            match active.statement.about:
                 case "rtt":
-                    trips |= dict.fromkeys(self._pairs(each), value)
+                    trips |= dict.fromkeys(self._pairs(active), value)
                 case "jitter":
-                    jitters |= dict.fromkeys(self._pairs(each), value)
+                    jitters |= dict.fromkeys(self._pairs(active), value)
                 case "loss":
-                    losses |= dict.fromkeys(self._pairs(each), value)
+                    losses |= dict.fromkeys(self._pairs(active), value)
                 case "partition":
-                    cut |= set(self._pairs(each))
+                    cut |= set(self._pairs(active))
                 case "disk-delay":
                     self.disks |= dict.fromkeys(nodes, value)
                 case "pause":
@@ -103,19 +109,19 @@ class Conditions:
                 case "kill":
                     self.killed |= set(nodes)
                 case "writers":
-                    self.writers = each.statement.clients
+                    self.writers = active.statement.clients
                 case "readers":
-                    self.readers = each.statement.clients
+                    self.readers = active.statement.clients
         self.links = {
             pair: Link(trip / 2, min(jitters[pair], trip) / 2, losses[pair], pair in cut)
             for pair, trip in trips.items()
         }
 
-    def _pairs(self, holding: Holding) -> Iterator[tuple[str, str]]:
-        """The links of a statement, in both directions unless it says only one."""
-        if not holding.groups:
+    def _pairs(self, active: Holding) -> Iterator[tuple[str, str]]:
+        """Yield the (sender, receiver) pairs that a statement affects, in both directions unless it is one-way."""
+        if not active.groups:
             yield from permutations(self._nodes, 2)
-        for at, group in enumerate(holding.groups):
-            for to, other in enumerate(holding.groups):
-                if at < to or (at > to and not holding.statement.one_way):
+        for i, group in enumerate(active.groups):
+            for j, other in enumerate(active.groups):
+                if i < j or (i > j and not active.statement.one_way):
                     yield from ((a, b) for a in group for b in other if a != b)

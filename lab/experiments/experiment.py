@@ -1,4 +1,4 @@
-"""What an experiment consists of. All times are in seconds."""
+"""The data model of an experiment. All times are in seconds."""
 
 from __future__ import annotations
 
@@ -7,14 +7,16 @@ from dataclasses import dataclass
 from math import inf
 
 Group = tuple[str, ...]
-"""Names of nodes. Besides, ``leader``, ``follower``, ``followers``, ``others`` and ``all`` stand for nodes that are
-only known when the statement begins to hold."""
+"""Node names, or the roles ``leader``, ``follower``, ``followers``, ``others`` and ``all``, which are resolved when the
+statement becomes active."""
 
 
 @dataclass(frozen=True, slots=True)
 class Clients:
-    """``count`` clients that do the same. Each waits for its answer, then for ``pause`` seconds, and goes on. ``size``:
-    bytes of each write. ``on``: the nodes that answer reads."""
+    """A group of ``count`` identical clients. Each waits for its response and then for ``pause`` seconds.
+
+    ``size`` is the number of bytes per write, and ``on`` names the nodes that serve reads.
+    """
 
     count: int
     size: int = 0
@@ -24,9 +26,11 @@ class Clients:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """``about``: its first word. ``groups``: nodes; or links, which are between the groups, or lead from the first to
-    the second if it is ``one_way``. ``value``: the number after the ``=``. ``clients``: the same for readers and
-    writers."""
+    """One statement of an experiment. ``keyword`` is its first word.
+
+    ``groups`` are nodes, or the two sides of links, which lead only from the first to the second if ``one_way`` is set.
+    What follows the ``=`` is in ``value``, or in ``clients`` for readers and writers.
+    """
 
     about: str
     text: str
@@ -38,7 +42,7 @@ class Statement:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """``statement`` holds from ``at`` on, and ends at ``until``."""
+    """A statement that is active from ``at`` to ``until``."""
 
     at: float
     statement: Statement
@@ -50,21 +54,22 @@ SIGNS = {"<=": operator.le, ">=": operator.ge, "<": operator.lt, ">": operator.g
 
 @dataclass(frozen=True, slots=True)
 class Expectation:
-    """That a measure of the run (see ``measures``) compares to ``value`` as ``sign`` says."""
+    """An assertion that a measure of the run (see ``measures``) compares to ``value`` with the operator ``sign``."""
 
     text: str
     measure: str
     sign: str
     value: float
 
-    def holds(self, found: float) -> bool:
-        return bool(SIGNS[self.sign](found, self.value))
+    def holds(self, actual: float) -> bool:
+        return bool(SIGNS[self.sign](actual, self.value))
 
 
 @dataclass(frozen=True, slots=True)
 class Experiment:
-    """``settings``: what holds from the beginning. ``text``: all of it, as its author wrote it. ``election`` and
-    ``heartbeat``: 0 means what Caveau uses."""
+    """A parsed experiment. ``settings`` are active from the start, and ``text`` is the source. If ``election`` or
+    ``heartbeat`` is 0, Caveau's default applies.
+    """
 
     nodes: Group
     settings: tuple[Statement, ...]
@@ -76,7 +81,7 @@ class Experiment:
     election: float = 0.0
     heartbeat: float = 0.0
     measured: float = 0.0
-    """Since when the figures count."""
+    """The time from which requests and elections count towards the measures."""
     warnings: tuple[str, ...] = ()
 
     @property
@@ -85,9 +90,11 @@ class Experiment:
 
     @property
     def slows_disks(self) -> bool:
-        return any(each.about == "disk-delay" and each.value for each in self._statements)
+        return any(statement.about == "disk-delay" and statement.value for statement in self._statements)
 
     @property
     def clients(self) -> set[str]:
-        """``writers`` and ``readers``, if there ever are any."""
-        return {each.about for each in self._statements if any(clients.count for clients in each.clients)}
+        """The kinds of client, ``writers`` and ``readers``, that occur in the experiment."""
+        return {
+            statement.about for statement in self._statements if any(clients.count for clients in statement.clients)
+        }

@@ -1,4 +1,4 @@
-"""Figures that summarize a run. ``expect`` uses their names."""
+"""The metrics that summarize a run. ``expect`` statements refer to them by name."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ SECONDS, COUNT = "s", ""
 
 
 class Measure(NamedTuple):
-    """``unit``: ``SECONDS`` or ``COUNT``. ``about``: what an experiment without such clients cannot tell."""
+    """A metric of a run. ``unit`` is ``SECONDS`` or ``COUNT``. ``requires`` names the kind of client that it needs, if
+    any.
+    """
 
     text: str
     unit: str
@@ -22,11 +24,12 @@ class Measure(NamedTuple):
     about: str = "writers"
 
     def of(self, run: Run) -> float:
+        """Compute the metric over the measured part of the run."""
         return self.find(_counted(run))
 
 
 def _counted(run: Run) -> Run:
-    """What was answered, and who led, since the figures count."""
+    """Return the run without the requests and leader changes that precede the start of measurement."""
     since = run.experiment.measured
     if not since:
         return run
@@ -45,41 +48,45 @@ def _counted(run: Run) -> Run:
 
 
 def _wait(periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read]) -> float:
-    """Until the last answer, or until the end if there was none any more."""
-    answers: defaultdict[int, list[float]] = defaultdict(list)
+    """Return the longest time that a client waited for a successful response, counting up to the end if none came."""
+    completions: defaultdict[int, list[float]] = defaultdict(list)
     for request in requests:
         if request.entry:
-            answers[request.client].append(request.ended)
+            completions[request.client].append(request.ended)
     longest = 0.0
     for period in periods:
         for client in range(period.first, period.last + 1):
             before = period.since - period.pause
-            for at in (*sorted(answers[client]), period.until):
+            for at in (*sorted(completions[client]), period.until):
                 longest = max(longest, min(at, period.until) - before - period.pause)
                 before = at
     return longest
 
 
 def latencies(run: Run) -> list[float]:
-    """Of the acknowledged writes."""
+    """Return the latencies of the acknowledged writes."""
     return [write.ended - write.began for write in run.writes if write.entry]
 
 
 def _latency(q: float) -> Callable[[Run], float]:
-    def of(run: Run) -> float:
-        found = latencies(run)
-        return quantile(found, q) if found else run.experiment.end
+    """Return a function that computes the ``q`` quantile of a run's write latency."""
 
-    return of
+    def compute(run: Run) -> float:
+        values = latencies(run)
+        return quantile(values, q) if values else run.experiment.end
+
+    return compute
 
 
 def _elections(run: Run) -> float:
+    """Count how often a node became the leader after the start."""
     return sum(turn.at > 0 and turn.leader == turn.node for turn in run.turns)
 
 
 def _reading(run: Run) -> float:
-    found = [read.ended - read.began for read in run.reads if read.entry]
-    return quantile(found, 0.5) if found else run.experiment.end
+    """Return the median latency of the successful reads."""
+    values = [read.ended - read.began for read in run.reads if read.entry]
+    return quantile(values, 0.5) if values else run.experiment.end
 
 
 MEASURES = {

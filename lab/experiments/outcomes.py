@@ -1,4 +1,4 @@
-"""What many runs of an experiment have in common, and which ones are rare."""
+"""Summarizes many runs of an experiment and points out the outliers."""
 
 from __future__ import annotations
 
@@ -11,12 +11,14 @@ from .measures import MEASURES
 from .run import Run
 from .story import disappointed, figure, measured
 
-_NAMED = 10  # runs
+_NAMED = 10
 
 
 class Outcome(NamedTuple):
-    """``number``: the seed if the run was simulated, and otherwise its place in the order. ``measures``: by name.
-    ``failed``: the expectations that were wrong, and the broken promises of Raft."""
+    """The result of one run. ``number`` is its seed if it was simulated, and otherwise its sequence number.
+
+    ``failed`` lists the unmet expectations and the violated Raft guarantees.
+    """
 
     number: int
     measures: Mapping[str, float]
@@ -24,27 +26,30 @@ class Outcome(NamedTuple):
 
     @classmethod
     def of(cls, run: Run, number: int) -> Outcome:
-        failed = [each.text for each in disappointed(run)] + [wrong.what for wrong in run.wrong]
+        failed = [expectation.text for expectation in disappointed(run)] + [violation.what for violation in run.wrong]
         return cls(number, {name: MEASURES[name].of(run) for name in measured(run)}, failed)
 
 
-def summary(experiment: Experiment, found: Sequence[Outcome], called: str) -> list[str]:
-    """Paragraphs: how the measures are distributed, with the most extreme runs, and which runs failed. ``called``:
-    "seed" or "run"."""
-    rows = [f"    {'':<10}{'median':>10}{'1 in 100':>10}{'most':>10}   {called}"]
-    for name in found[0].measures:
-        values = [outcome.measures[name] for outcome in found]
-        most = max(found, key=lambda outcome: outcome.measures[name])
-        shown = quantile(values, 0.5), quantile(values, 0.99), most.measures[name]
-        rows.append(f"    {name:<10}" + "".join(f"{figure(name, value):>10}" for value in shown) + f"   {most.number}")
-    parts = [experiment.title, f"{len(found)} runs:", "\n".join(rows)]
+def summary(experiment: Experiment, outcomes: Sequence[Outcome], label: str) -> list[str]:
+    """Return paragraphs on the distribution of each measure, the most extreme runs and the failed runs. ``label`` is
+    "seed" or "run".
+    """
+    rows = [f"    {'':<10}{'median':>10}{'1 in 100':>10}{'most':>10}   {label}"]
+    for name in outcomes[0].measures:
+        values = [outcome.measures[name] for outcome in outcomes]
+        worst = max(outcomes, key=lambda outcome: outcome.measures[name])
+        columns = quantile(values, 0.5), quantile(values, 0.99), worst.measures[name]
+        rows.append(
+            f"    {name:<10}" + "".join(f"{figure(name, value):>10}" for value in columns) + f"   {worst.number}"
+        )
+    parts = [experiment.title, f"{len(outcomes)} runs:", "\n".join(rows)]
     failed: dict[str, list[int]] = {}
-    for outcome in found:
-        for what in outcome.failed:
-            failed.setdefault(what, []).append(outcome.number)
-    expected = [each.text for each in experiment.expectations]
-    for what, numbers in failed.items():
-        where = "not in" if what in expected else "in"
+    for outcome in outcomes:
+        for failure in outcome.failed:
+            failed.setdefault(failure, []).append(outcome.number)
+    expected = [expectation.text for expectation in experiment.expectations]
+    for failure, numbers in failed.items():
+        qualifier = "not in" if failure in expected else "in"
         named = ", ".join(map(str, numbers[:_NAMED])) + ", ..." * (len(numbers) > _NAMED)
-        parts.append(f"{what}: {where} {len(numbers)} of them: {called} {named}")
+        parts.append(f"{failure}: {qualifier} {len(numbers)} of them: {label} {named}")
     return [part for part in parts if part]

@@ -1,4 +1,4 @@
-"""A report of runs: what ``-format=json`` prints, and ``-compare`` reads. All times are in seconds."""
+"""The report that ``-format=json`` prints and ``-compare`` reads. All times are in seconds."""
 
 from __future__ import annotations
 
@@ -22,37 +22,37 @@ from .story import figure
 Report = dict[str, Any]
 
 
-def settings(experiment: Experiment, made: Mapping[str, str]) -> dict[str, str]:
-    """Everything with which a run was made, also what nobody has set."""
+def settings(experiment: Experiment, setup: Mapping[str, str]) -> dict[str, str]:
+    """Return all settings of a run as text, including the defaults."""
     timeouts = Timeouts.custom(experiment.election, experiment.heartbeat)
-    found = {"nodes": " ".join(experiment.nodes)}
+    values = {"nodes": " ".join(experiment.nodes)}
     for statement in experiment.settings:
         name, _, value = statement.text.partition("=")
-        found[name.strip()] = value.strip()
+        values[name.strip()] = value.strip()
     for line in experiment.text.splitlines():
-        when, _, what = line.partition(":")
-        if what and when.lower().startswith("at"):
-            found[when.strip()] = what.strip()
-    return found | {
+        when, _, action = line.partition(":")
+        if action and when.lower().startswith("at"):
+            values[when.strip()] = action.strip()
+    return values | {
         "election": f"{timeouts.election:g}s to {2 * timeouts.election:g}s of silence, longer if round trips are long",
         "heartbeat": f"{timeouts.heartbeat:g}s",
-        **made,
+        **setup,
         "version": version(),
     }
 
 
-def report(experiment: Experiment, made: Mapping[str, str], found: Sequence[Outcome], run: Run | None) -> Report:
-    """``run``: if it is the only one, with all that happened in it."""
+def report(experiment: Experiment, setup: Mapping[str, str], outcomes: Sequence[Outcome], run: Run | None) -> Report:
+    """Build the report of a series of runs. If there was only one, pass it as ``run`` to include its events."""
     return {
         "title": experiment.title,
         "experiment": experiment.text,
-        "settings": settings(experiment, made),
-        "runs": [outcome._asdict() for outcome in found],
+        "settings": settings(experiment, setup),
+        "runs": [outcome._asdict() for outcome in outcomes],
     } | (details(run) if run else {})
 
 
 def details(run: Run) -> Report:
-    """Everything that happened."""
+    """Return all events of a run in JSON form."""
     rows: dict[str, Sequence[Any]] = {
         "faults": run.faults,
         "writes": run.writes,
@@ -62,17 +62,19 @@ def details(run: Run) -> Report:
     }
     return {
         "end": run.experiment.end,
-        **{name: [row._asdict() for row in found] for name, found in rows.items()},
-        "entries": [{"node": each.node, **each.trace} for each in run.stages],
+        **{name: [row._asdict() for row in records] for name, records in rows.items()},
+        "entries": [{"node": stages.node, **stages.trace} for stages in run.stages],
     }
 
 
 def load(path: Path) -> Report:
-    """The settings of a report, and the measures of each run. Raises ValueError if the file is no report."""
+    """Read the settings and the measures of each run from a report file. Raises ValueError if it is not a report."""
     try:
-        found = json.loads(decoded(path.read_bytes()))
-        settings = dict(found["settings"])
-        runs = [{"measures": {name: float(at) for name, at in run["measures"].items()}} for run in found["runs"]]
+        document = json.loads(decoded(path.read_bytes()))
+        settings = dict(document["settings"])
+        runs = [
+            {"measures": {name: float(value) for name, value in run["measures"].items()}} for run in document["runs"]
+        ]
         if not runs:
             raise ValueError("it has no runs")
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -81,7 +83,7 @@ def load(path: Path) -> Report:
 
 
 def compared(first: Report, second: Report) -> list[str]:
-    """Paragraphs: which settings differ, and which measures do by more than chance."""
+    """Return paragraphs on the settings that differ between two reports, and the measures that differ significantly."""
     settings = [
         f"    {name:<14} {first['settings'].get(name, 'none')}  ->  {second['settings'].get(name, 'none')}"
         for name in {**first["settings"], **second["settings"]}
@@ -94,36 +96,40 @@ def compared(first: Report, second: Report) -> list[str]:
 
 
 def side_by_side(reports: Mapping[str, Report]) -> list[str]:
-    """Paragraphs: how each of the other programs differs from the first one, and which runs have failed."""
+    """Return paragraphs on how each product differs from the first one, and on the failed runs."""
     (name, first), *others = reports.items()
     parts = [first["title"], *(_differences({name: first, other: second}) for other, second in others)]
-    for program, each in reports.items():
-        failed = Counter(what for run in each["runs"] for what in set(run["failed"]))
-        parts += [f"{program} fails in {count} of {len(each['runs'])} runs: {what}" for what, count in failed.items()]
+    for program, program_report in reports.items():
+        failed = Counter(failure for run in program_report["runs"] for failure in set(run["failed"]))
+        parts += [
+            f"{program} fails in {count} of {len(program_report['runs'])} runs: {failure}"
+            for failure, count in failed.items()
+        ]
     return [part for part in (*parts, *_method(first, first)) if part]
 
 
 def _differences(both: Mapping[str, Report]) -> str:
-    """A table with the measures of two reports, by their headings."""
-    runs = [[run["measures"] for run in each["runs"]] for each in both.values()]
-    everywhere = [name for name in MEASURES if all(name in run for each in runs for run in each)]
-    groups = [{name: [run[name] for run in each] for name in everywhere} for each in runs]
+    """Format a table that compares the median measures of two reports, which are keyed by column heading."""
+    runs = [[run["measures"] for run in entry["runs"]] for entry in both.values()]
+    common = [name for name in MEASURES if all(name in run for entry in runs for run in entry)]
+    groups = [{name: [run[name] for run in entry] for name in common} for entry in runs]
     differences = compare(*groups)
     rows = [f"    {'median of':<14}" + "".join(f"{heading:>10}" for heading in both)]
     for name, difference in differences.items():
         medians = [quantile(group[name], 0.5) for group in groups]
         if difference.real:
-            part = max(difference.higher, 1 - difference.higher)
-            what = f"{'higher' if difference.higher > 0.5 else 'lower'} in {part:.0%} of all pairs of runs"
+            fraction = max(difference.higher, 1 - difference.higher)
+            verdict = f"{'higher' if difference.higher > 0.5 else 'lower'} in {fraction:.0%} of all pairs of runs"
         else:
-            what = "may be chance" if medians[0] != medians[1] else ""
-        shown = "".join(f"{figure(name, median):>10}" for median in medians)
-        rows.append(f"    {name:<14}{shown}   {what}".rstrip())
+            verdict = "may be chance" if medians[0] != medians[1] else ""
+        columns = "".join(f"{figure(name, median):>10}" for median in medians)
+        rows.append(f"    {name:<14}{columns}   {verdict}".rstrip())
     return "\n".join(rows)
 
 
 def _method(first: Report, second: Report) -> list[str]:
-    counts = [len(each["runs"]) for each in (first, second)]
+    """Return the note on the statistical method, with a warning if there are too few runs."""
+    counts = [len(entry["runs"]) for entry in (first, second)]
     if min(counts) >= ENOUGH:
         return [METHOD]
     return [f"With {counts[0]} and {counts[1]} runs, chance can explain any difference. Add -runs=20.", METHOD]

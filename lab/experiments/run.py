@@ -1,4 +1,4 @@
-"""What happened in an experiment. All times are in seconds since its beginning, and can be before it."""
+"""The record of one run of an experiment. Times are in seconds since its start, and may be negative."""
 
 from __future__ import annotations
 
@@ -10,8 +10,11 @@ from .experiment import Experiment
 
 
 class Write(NamedTuple):
-    """An attempt. ``client``: the number of the writer. ``entry``: the number of its log entry; 0: it failed, or its
-    outcome is unknown. Those that the end of a node's process prevented are not recorded."""
+    """A write attempt by writer number ``client``. ``entry`` is its log index, or 0 if it failed or its outcome is
+    unknown.
+
+    Attempts that were interrupted because the node's process was killed are not recorded.
+    """
 
     client: int
     node: str
@@ -21,8 +24,11 @@ class Write(NamedTuple):
 
 
 class Read(NamedTuple):
-    """``writer``: whose value was read. ``found``: when its write had begun; negative: there was none. ``entry``: the
-    last one that the answer includes; 0: it failed."""
+    """A read of the value of ``writer``. ``found`` is the start time of the write that it saw, or negative if there was
+    none.
+
+    ``entry`` is the read index, or 0 if the read failed.
+    """
 
     client: int
     node: str
@@ -38,7 +44,9 @@ STAGES = ("index", "size", "queue", "write", "fsync", "quorum", "apply", "total"
 
 
 class Stages(NamedTuple):
-    """Where the time of an entry went on its leader: the fields of ``CommitTrace``. ``at``: after all of them."""
+    """The stage timings of a log entry on its leader, as the fields of ``CommitTrace``. ``at`` is a time after the last
+    stage.
+    """
 
     at: float
     node: str
@@ -46,9 +54,12 @@ class Stages(NamedTuple):
 
 
 class Message(NamedTuple):
-    """``received`` is 0 if it was lost. ``first`` and ``last``: the entries that an append brings, or the last one that
-    an answer confirms. ``commit``: the last committed entry. ``yes``: a vote or an answer agrees. ``fsync``: how long
-    the disk took before an answer."""
+    """A Raft message. ``received`` is 0 if it was lost.
+
+    ``first`` and ``last`` are the entries in an AppendEntries, or the last entry that a response confirms. ``commit``
+    is the commit index. ``yes`` means that a vote was granted or an append succeeded. ``fsync`` is the disk time before
+    a response.
+    """
 
     kind: str
     source: str
@@ -64,7 +75,9 @@ class Message(NamedTuple):
 
 
 class Turn(NamedTuple):
-    """``node`` begins to lead in ``term``, or to follow ``leader``, which is empty if it knows none."""
+    """The moment at which ``node`` became the leader in ``term`` or started to follow ``leader``, which is empty if
+    unknown.
+    """
 
     at: float
     node: str
@@ -73,8 +86,9 @@ class Turn(NamedTuple):
 
 
 class Period(NamedTuple):
-    """The writers or readers with the numbers from ``first`` to ``last`` were there in this time. ``pause``: what each
-    waits after an answer."""
+    """The interval in which the writers or readers numbered ``first`` to ``last`` ran. Each waits ``pause`` seconds
+    after a response.
+    """
 
     since: float
     until: float
@@ -85,7 +99,7 @@ class Period(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """A statement that held for a time, with the names of its nodes."""
+    """A statement that was active for an interval, with its node names resolved."""
 
     since: float
     until: float
@@ -93,7 +107,7 @@ class Fault(NamedTuple):
 
 
 class Wrong(NamedTuple):
-    """A broken promise of Raft, how often it was, and where at first."""
+    """A violated Raft guarantee, with the number of occurrences and a description of the first."""
 
     what: str
     times: int
@@ -105,6 +119,8 @@ class Wrong(NamedTuple):
 
 @dataclass(slots=True)
 class Run:
+    """Everything that was recorded during one run of an experiment."""
+
     experiment: Experiment
     writing: list[Period] = field(default_factory=list)
     reading: list[Period] = field(default_factory=list)

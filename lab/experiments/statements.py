@@ -1,4 +1,4 @@
-"""The statements of an experiment, one at a time."""
+"""Parses the individual statements of an experiment."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from .experiment import Clients, Group, Statement
 
 MOST_NODES = 9
 _MOST_CLIENTS = 1000
-_LARGEST = 512 << 10  # bytes of a write
-_FARTHEST = 1.0  # seconds of a round trip
-_SLOWEST = 60.0  # seconds of a sync
+_LARGEST = 512 << 10
+_FARTHEST = 1.0
+_SLOWEST = 60.0
 _LOSSY = 0.2
 
 EXAMPLES = {
@@ -31,7 +31,7 @@ EXAMPLES = {
     "restart": "restart n4 n5",
     "heal": "heal",
 }
-"""Each statement with its first word, as the messages show it."""
+"""An example for each keyword, for error messages."""
 _FAULTS = ("partition", "pause", "kill", "resume", "restart", "heal")
 _OF_LINKS = ("rtt", "jitter", "loss", "partition")
 _OF_NODES = ("disk-delay", "pause", "kill", "resume", "restart")
@@ -44,37 +44,38 @@ _CLIENTS = re.compile(
 
 
 class Mistake(ValueError):
-    """What is wrong with a statement."""
+    """An error in one statement."""
 
 
 def statement(text: str, nodes: Group) -> Statement:
-    """``nodes``: the names of all. Raises Mistake."""
+    """Parse one statement. ``nodes`` are the names of all nodes. Raises StatementError."""
     left, equals, value = (part.strip() for part in text.partition("="))
-    first, _, where = left.partition(" ")
-    about = first.lower()
-    if about not in EXAMPLES:
-        raise Mistake(f"there is no statement {first!r}{near(about, (*EXAMPLES, 'nodes', 'title', 'expect', 'at'))}")
-    if (about in _FAULTS) == bool(equals and value):
-        raise Mistake(f"{about} {'has no' if equals and value else 'needs a'} value. Write {EXAMPLES[about]}")
+    first, _, target = left.partition(" ")
+    keyword = first.lower()
+    if keyword not in EXAMPLES:
+        raise Mistake(f"there is no statement {first!r}{near(keyword, (*EXAMPLES, 'nodes', 'title', 'expect', 'at'))}")
+    if (keyword in _FAULTS) == bool(equals and value):
+        raise Mistake(f"{keyword} {'has no' if equals and value else 'needs a'} value. Write {EXAMPLES[keyword]}")
     groups: tuple[Group, ...] = ()
     one_way = False
-    if about in _OF_LINKS:
-        groups, one_way = _links(where, nodes)
-        if one_way and about == "rtt":
+    if keyword in _OF_LINKS:
+        groups, one_way = _links(target, nodes)
+        if one_way and keyword == "rtt":
             raise Mistake("a round trip goes both ways: write | instead of ->")
-    elif about in _OF_NODES:
-        groups = (_nodes(where, nodes),) if where else ()
-    elif where:
-        raise Mistake(f"{about} is for the whole cluster, not for {where}")
-    if about in _FAULTS and about != "heal" and not groups:
-        raise Mistake(f"{about} what? Write {EXAMPLES[about]}")
-    if about in ("writers", "readers"):
-        return Statement(about, text, clients=_clients(about, value, nodes))
-    return Statement(about, text, groups, one_way, _value(about, value, everywhere=not groups))
+    elif keyword in _OF_NODES:
+        groups = (_nodes(target, nodes),) if target else ()
+    elif target:
+        raise Mistake(f"{keyword} is for the whole cluster, not for {target}")
+    if keyword in _FAULTS and keyword != "heal" and not groups:
+        raise Mistake(f"{keyword} what? Write {EXAMPLES[keyword]}")
+    if keyword in ("writers", "readers"):
+        return Statement(keyword, text, clients=_clients(keyword, value, nodes))
+    return Statement(keyword, text, groups, one_way, _value(keyword, value, everywhere=not groups))
 
 
-def _value(about: str, text: str, *, everywhere: bool) -> float:
-    match about:
+def _value(keyword: str, text: str, *, everywhere: bool) -> float:
+    """Parse the value after the ``=`` of a statement. ``all_links`` means that the statement names no nodes."""
+    match keyword:
         case "rtt" | "jitter":
             return duration(text, _FARTHEST)
         case "disk-delay":
@@ -87,41 +88,42 @@ def _value(about: str, text: str, *, everywhere: bool) -> float:
 
 
 def duration(text: str, longest: float = 3600.0) -> float:
-    """Seconds. Raises Mistake."""
+    """Parse a duration of at most ``longest`` seconds, and return it in seconds. Raises StatementError."""
     try:
-        found = durations.parse(text) / durations.SECOND
+        seconds = durations.parse(text) / durations.SECOND
     except ValueError:
         raise Mistake(f"{text!r} is not a time. Write 20ms, 1.5s or 2m") from None
-    if not 0 <= found <= longest:
+    if not 0 <= seconds <= longest:
         raise Mistake(f"{text} is not between 0s and {longest:g}s")
-    return found
+    return seconds
 
 
 def size(text: str) -> int:
-    """Bytes. Raises Mistake."""
-    found = _SIZE.fullmatch(text)
-    if not found:
+    """Parse a size and return it in bytes. Raises StatementError."""
+    match = _SIZE.fullmatch(text)
+    if not match:
         raise Mistake(f"{text!r} is not a size. Write 256, 4KB or 512KB")
-    number = int(found[1]) << {"": 0, "K": 10, "M": 20}[found[2].upper()]
+    number = int(match[1]) << {"": 0, "K": 10, "M": 20}[match[2].upper()]
     if not 1 <= number <= _LARGEST:
         raise Mistake(f"{text} is not between 1 byte and {_LARGEST >> 10}KB")
     return number
 
 
 def _loss(text: str, *, everywhere: bool) -> float:
+    """Parse a packet loss percentage and return it as a fraction."""
     try:
-        found = float(text.removesuffix("%")) / 100
+        fraction = float(text.removesuffix("%")) / 100
     except ValueError:
-        found = -1.0
-    if not 0 <= found < 1:  # also if it is nan
+        fraction = -1.0
+    if not 0 <= fraction < 1:  # also if it is nan
         raise Mistake(f"{text!r} is not a percentage below 100%. Write 1%; if nothing is to arrive, use partition")
-    if everywhere and found > _LOSSY:
+    if everywhere and fraction > _LOSSY:
         raise Mistake(f"{text} is more than {_LOSSY:.0%} on all links: with that, no cluster works")
-    return found
+    return fraction
 
 
 def name_nodes(text: str) -> Group:
-    """``3``, or names. Raises Mistake."""
+    """Parse a node count or a list of node names, and return the names. Raises StatementError."""
     names = tuple(text.split())
     if len(names) == 1 and names[0].isdecimal():
         names = tuple(f"n{n}" for n in range(1, min(int(names[0][:9]), MOST_NODES + 1) + 1))
@@ -138,21 +140,22 @@ def name_nodes(text: str) -> Group:
 
 
 def _nodes(text: str, nodes: Group, *, others: bool = False) -> Group:
-    found = []
+    """Parse a group of node names and roles. ``others`` permits the role of that name."""
+    names = []
     for word in text.replace(",", " ").split():
         if word.lower() in (*_ROLES, *(("others",) if others else ())):
-            found.append(word.lower())
+            names.append(word.lower())
         elif word in nodes:
-            found.append(word)
+            names.append(word)
         elif word.lower() == "others":
             raise Mistake("others are the other nodes of a link. Write followers, or their names")
         else:
             raise Mistake(f"there is no node {word!r}. There are {', '.join(nodes)}, and the words {', '.join(_ROLES)}")
-    return tuple(found)
+    return tuple(names)
 
 
 def _links(text: str, nodes: Group) -> tuple[tuple[Group, ...], bool]:
-    """The groups between which they are, and whether only those from the first to the second are meant."""
+    """Parse the groups on either side of ``|`` or ``->``, and return them with whether the links are one-way."""
     if not text:
         return (), False
     text = text.replace("→", "->")
@@ -173,31 +176,32 @@ def _links(text: str, nodes: Group) -> tuple[tuple[Group, ...], bool]:
     return tuple(groups), one_way
 
 
-def _clients(about: str, text: str, nodes: Group) -> tuple[Clients, ...]:
-    found = []
+def _clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]:
+    """Parse the comma-separated client groups of a ``writers`` or ``readers`` statement."""
+    groups = []
     for part in text.split(","):
-        given = _CLIENTS.fullmatch(part.strip())
-        if not given:
-            raise Mistake(f"{part.strip()!r} does not say what {about} do. Write {EXAMPLES[about]}")
-        if about == "writers" and given["on"]:
+        match = _CLIENTS.fullmatch(part.strip())
+        if not match:
+            raise Mistake(f"{part.strip()!r} does not say what {keyword} do. Write {EXAMPLES[keyword]}")
+        if keyword == "writers" and match["on"]:
             raise Mistake("all writes go to the leader: leave out 'on'")
-        if about == "readers" and given["size"]:
+        if keyword == "readers" and match["size"]:
             raise Mistake("readers read what the writers write: leave out 'of'")
-        found.append(
+        groups.append(
             Clients(
-                int(given["count"]),
-                size(given["size"]) if given["size"] else 0,
-                duration(given["pause"]) if given["pause"] else 0.0,
-                _nodes(given["on"], nodes) if given["on"] else ("leader",),
+                int(match["count"]),
+                size(match["size"]) if match["size"] else 0,
+                duration(match["pause"]) if match["pause"] else 0.0,
+                _nodes(match["on"], nodes) if match["on"] else ("leader",),
             )
         )
-    if sum(each.count for each in found) > _MOST_CLIENTS:
-        raise Mistake(f"there can be {_MOST_CLIENTS} {about} at most")
-    return tuple(found)
+    if sum(group.count for group in groups) > _MOST_CLIENTS:
+        raise Mistake(f"there can be {_MOST_CLIENTS} {keyword} at most")
+    return tuple(groups)
 
 
 def near(word: str, words: Iterable[str]) -> str:
-    """The end of a message that says that ``word`` is none of ``words``."""
-    known = sorted(words)
-    close = get_close_matches(word, known, 1)
-    return f": did you mean {close[0]}?" if close else f". There are {', '.join(known)}"
+    """Return an error message suffix that suggests the closest of ``words``, or else lists them all."""
+    choices = sorted(words)
+    matches = get_close_matches(word, choices, 1)
+    return f": did you mean {matches[0]}?" if matches else f". There are {', '.join(choices)}"

@@ -1,4 +1,4 @@
-"""What a run keeps of the messages between nodes."""
+"""Summarizes the Raft messages between nodes for the record of a run."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _KINDS: dict[type, str] = {
     messages.TimeoutNow: "take over",
     messages.ReadIndex: "read",
 }
-"""The messages of which a run keeps only the kind and the term."""
+"""The message types for which a run records only the kind and the term."""
 
 
 def seen(message: messages.Message, source: str, target: str, sent: float, received: float = 0.0) -> Message | None:

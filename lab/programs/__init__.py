@@ -1,6 +1,6 @@
-"""Clusters of other programs that commit with Raft, for the same experiments.
+"""Runs the same experiments on clusters of other Raft-based products.
 
-``servers`` is a ``System`` of servers with clients that ask them over HTTP. What differs between programs is a
-``Program``: ``etcd``, or ``vault``, which also knows OpenBao and the whole server of Caveau. ``slow_disk`` starts a
-server whose disk is to be slow.
+``servers`` is a ``System`` of servers with HTTP clients. A ``Program`` holds what is specific to a product: ``etcd``,
+or ``vault``, which also covers OpenBao and the full Caveau server. ``slow_disk`` starts a server with delayed disk
+syncs.
 """

@@ -1,4 +1,4 @@
-"""etcd, with its API for HTTP and JSON."""
+"""etcd, through its HTTP/JSON API."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from .program import CLIENTS, RAFT, Place, installed
 
 
 class Etcd:
-    """A ``Program``."""
+    """The ``Program`` for etcd."""
 
     def __init__(self, place: Place) -> None:
         self._place = place
         self._program = installed("etcd")
 
     def command(self, node: int) -> list[str]:
-        place, experiment = self._place, self._place.experiment
-        clients = f"http://{place.listen(node, CLIENTS)}"
-        members = {name: f"http://{place.reach(number)}" for number, name in enumerate(experiment.nodes)}
+        environment, experiment = self._place, self._place.experiment
+        clients = f"http://{environment.listen(node, CLIENTS)}"
+        members = {name: f"http://{environment.reach(number)}" for number, name in enumerate(experiment.nodes)}
         name = experiment.nodes[node]
         flags = {
             "name": name,
-            "data-dir": place.folder / name,
+            "data-dir": environment.folder / name,
             "listen-client-urls": clients,
             "advertise-client-urls": clients,
-            "listen-peer-urls": f"http://{place.listen(node, RAFT)}",
+            "listen-peer-urls": f"http://{environment.listen(node, RAFT)}",
             "initial-advertise-peer-urls": members[name],
             "initial-cluster": ",".join(f"{name}={address}" for name, address in members.items()),
         }
@@ -34,7 +34,7 @@ class Etcd:
         return [self._program, *(f"--{flag}={value}" for flag, value in flags.items())]
 
     async def form(self) -> None:
-        """The members know each other from their flags."""
+        """Do nothing, because the members know each other from their flags."""
 
     async def returned(self, node: int) -> None: ...
 
@@ -46,8 +46,8 @@ class Etcd:
         await self._place.ask(node, "POST", "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)})
 
     async def read(self, node: int, key: str) -> str:
-        answer = await self._place.ask(node, "POST", "/v3/kv/range", {"key": _encoded(key)})
-        return b64decode(answer["kvs"][0]["value"]).decode() if answer.get("kvs") else ""
+        response = await self._place.ask(node, "POST", "/v3/kv/range", {"key": _encoded(key)})
+        return b64decode(response["kvs"][0]["value"]).decode() if response.get("kvs") else ""
 
 
 def _encoded(text: str) -> str:

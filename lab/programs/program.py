@@ -1,4 +1,4 @@
-"""What an experiment must know of a program to run a cluster of it."""
+"""The interface through which experiments run a cluster of a product."""
 
 from __future__ import annotations
 
@@ -14,48 +14,51 @@ from ..experiments.experiment import Experiment
 from ..links import Network
 
 SERVICES = RAFT, CLIENTS = "raft", "clients"
-"""Of each node: for the others, and for clients."""
+"""The ports of each node: one for its peers and one for clients."""
 PATIENCE = 1.0
-"""Seconds that a client waits for an answer."""
+"""How long a client waits for a response."""
 
 
 class Refused(Exception):
-    """A node does not do what it is asked."""
+    """A node returned an error for a request."""
 
 
 FAILURES = (Refused, aiohttp.ClientError, TimeoutError)
 
 
 class Program(Protocol):
-    """A cluster of this program. Its nodes have numbers. What asks a node raises one of ``FAILURES`` if it does not do
-    it."""
+    """Controls a cluster of one product, whose nodes are numbered. Methods that send requests raise one of ``FAILURES``
+    on errors.
+    """
 
     def command(self, node: int) -> list[str]:
-        """Starts a node, with the data that it has."""
+        """Return the command line that starts a node with its existing data."""
         ...
 
     async def form(self) -> None:
-        """All nodes run for the first time: make them a cluster."""
+        """Form a cluster from the nodes after their first start."""
         ...
 
     async def returned(self, node: int) -> None:
-        """The node runs again."""
+        """Make a restarted node usable again, for example by unsealing it."""
         ...
 
     async def leads(self, node: int) -> float:
-        """0 if the node does not lead. Of several that believe it, the one with the highest number is right."""
+        """Return 0 if the node is not the leader, and otherwise a number such as its term. If several nodes claim
+        leadership, the highest is right.
+        """
         ...
 
     async def write(self, node: int, key: str, value: str) -> None: ...
 
     async def read(self, node: int, key: str) -> str:
-        """The current value, or "" if there is none."""
+        """Return the current value of a key, or "" if there is none."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where the nodes of a program are. ``folder``: for their data."""
+    """The environment of a product's nodes: the experiment, their data directory, their network and an HTTP client."""
 
     experiment: Experiment
     folder: Path
@@ -66,7 +69,7 @@ class Place:
         return "{}:{}".format(*self.network.listen(node, service))
 
     def reach(self, node: int) -> str:
-        """Where the other nodes reach it."""
+        """Return the ``host:port`` at which the other nodes reach this one."""
         return "{}:{}".format(*self.network.reach(node, RAFT))
 
     async def ask(
@@ -76,23 +79,25 @@ class Place:
         path: str,
         body: object = None,
         headers: Mapping[str, str] | None = None,
-        patience: float = PATIENCE,
+        timeout_seconds: float = PATIENCE,
     ) -> Any:
-        """Ask a node as a client, with JSON. Returns None if it has nothing there."""
+        """Send a JSON request to a node's client port, and return the response body, or None for 404 and 204. Raises
+        RequestFailed for other errors.
+        """
         url = "http://{}:{}{}".format(*self.network.direct(node, CLIENTS), path)
-        limit = aiohttp.ClientTimeout(total=patience)
+        limit = aiohttp.ClientTimeout(total=timeout_seconds)
         async with self.client.request(
             method, url, json=body, headers=headers, allow_redirects=False, timeout=limit
-        ) as answer:
-            if answer.status == 404:
+        ) as response:
+            if response.status == 404:
                 return None
-            if answer.status >= 300:
-                raise Refused(f"{path}: {answer.status} {(await answer.text())[:200]}")
-            return await answer.json() if answer.status != 204 else None
+            if response.status >= 300:
+                raise Refused(f"{path}: {response.status} {(await response.text())[:200]}")
+            return await response.json() if response.status != 204 else None
 
 
 def installed(name: str) -> str:
-    """The path of a program. Raises RuntimeError."""
-    if found := shutil.which(name):
-        return found
+    """Return the path of a binary in PATH. Raises RuntimeError if it is not installed."""
+    if path := shutil.which(name):
+        return path
     raise RuntimeError(f"{name} is not installed, or not in a directory of PATH")

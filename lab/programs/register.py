@@ -1,4 +1,4 @@
-"""The programs whose clusters can be studied."""
+"""The registry of the products that experiments can run on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster of servers, and clients that ask them over HTTP."""
+"""A cluster of full servers, and the HTTP clients that load it."""
 
 from __future__ import annotations
 
@@ -18,14 +18,16 @@ from ..program import python
 from ..shape import Link
 from .program import FAILURES, Program
 
-_LIMIT = 120.0  # seconds
+_LIMIT = 120.0
 _STUCK = 30.0  # after that, an operator would restart a server
 _PAUSE = 0.05
-_AGAIN = 0.01  # before another attempt
+_AGAIN = 0.01
 
 
 class Servers:
-    """A ``System``. Its processes have numbers, and ``_order`` says whose names they have."""
+    """A ``System`` of full servers. Processes are numbered, and ``_order`` maps the position of each node name to its
+    process.
+    """
 
     def __init__(self, experiment: Experiment, program: Program, network: Network, folder: Path) -> None:
         self.nodes = names = experiment.nodes
@@ -33,14 +35,15 @@ class Servers:
         self._processes = [Process(folder / f"{name}.log") for name in names]
         self._order = list(range(len(names)))
         self._slow = experiment.slows_disks
-        self._delays = [0.0] * len(names)  # of their disks
+        self._delays = [0.0] * len(names)  # disk delays, by process
         self._away: set[int] = set()  # killed or paused
         self._leader, self._leads, self._term = 0, 0.0, 0
-        self._turn = object()  # the clients that are to go on
+        self._turn = object()  # identifies the current set of clients; older ones stop
         self._tasks: set[asyncio.Task[None]] = set()
-        self._watching: asyncio.Task[None] | None = None  # only during an experiment: other clusters may have one
+        # only during an experiment, so as not to disturb those on other clusters
+        self._watching: asyncio.Task[None] | None = None
         self._starting: dict[int, asyncio.Task[None]] = {}
-        self._keys: dict[int, str] = {}  # where the last acknowledged write of each writer is
+        self._keys: dict[int, str] = {}  # the key of each writer's last acknowledged write
         self._rows: list[tuple[Any, ...]] = []
         self._clock = asyncio.get_running_loop().time
 
@@ -68,7 +71,7 @@ class Servers:
         await self.recover()
 
     async def _ended(self, number: int) -> None:
-        """Waits until it ends by itself, and raises RuntimeError."""
+        """Wait until a process exits unexpectedly, then raise RuntimeError with the end of its log."""
         process = self._processes[number]
         while process.running or number in self._away:
             await asyncio.sleep(_PAUSE)
@@ -85,11 +88,12 @@ class Servers:
         return self._order[self.nodes.index(node)]
 
     async def _find_leader(self) -> None:
-        there = [number for number in range(len(self.nodes)) if number not in self._away]
-        answers = await asyncio.gather(*(self._program.leads(number) for number in there), return_exceptions=True)
+        """Query the available nodes for the leader, and record a change."""
+        available = [number for number in range(len(self.nodes)) if number not in self._away]
+        ranks = await asyncio.gather(*(self._program.leads(number) for number in available), return_exceptions=True)
         since, leader = max(
-            (answer, number) for answer, number in zip((*answers, 0.0), (*there, -1), strict=True)
-            if not isinstance(answer, BaseException)
+            (rank, number) for rank, number in zip((*ranks, 0.0), (*available, -1), strict=True)
+            if not isinstance(rank, BaseException)
         )  # fmt: skip
         if since > self._leads:
             self._leads = since
@@ -99,7 +103,7 @@ class Servers:
                 self._rows.append(("turn", self._clock(), self._name(leader), self._term, self._name(leader)))
 
     async def _watch(self) -> None:
-        """Notice who leads."""
+        """Poll for the leader until cancelled."""
         while True:
             await self._find_leader()
             await asyncio.sleep(_PAUSE)
@@ -114,12 +118,12 @@ class Servers:
         if self._watching is not None:
             self._watching.cancel()
             self._watching = None
-        # Programs choose who leads, so the names change places instead.
+        # The product chooses its leader, so swap the names instead, to give the leader the first one.
         at = self._order.index(self._leader)
         self._order[0], self._order[at] = self._order[at], self._order[0]
 
     async def _served(self, number: int) -> None:
-        """Wait until it serves."""
+        """Wait until a node accepts writes, and restart it if it is stuck."""
         since = self._clock()
         while not await self._serves(number):
             if self._clock() - since > _STUCK:
@@ -132,13 +136,14 @@ class Servers:
             await asyncio.sleep(_PAUSE)
 
     async def _serves(self, number: int) -> bool:
+        """Return whether a node accepts a write."""
         try:
             await self._program.write(number, "served", "")
         except FAILURES:
             return False
         return True
 
-    # What experiments change
+    # Fault injection
 
     async def link(self, links: Mapping[tuple[str, str], Link]) -> None:
         self._watching = self._watching or self._begin(self._watch())
@@ -181,8 +186,8 @@ class Servers:
         for write in writers:
             for number in range(write.first, write.last + 1):
                 self._begin(self._write(number, write, self._turn))
-        for node, each in readers.items():
-            for read in each:
+        for node, groups in readers.items():
+            for read in groups:
                 for number in range(read.first, read.last + 1):
                     self._begin(self._read(number, self._number(node), read, self._turn))
 
@@ -192,10 +197,14 @@ class Servers:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    async def _write(self, number: int, writers: Writers, turn: object) -> None:
-        """After an attempt that failed, it uses another key, because this attempt may still take effect at any time."""
+    async def _write(self, number: int, writers: Writers, generation: object) -> None:
+        """Run one writer until its ``generation`` is replaced.
+
+        After a failure it switches to the next node and to a new key, because the failed write may still take effect
+        later.
+        """
         node, failures = self._leader, 0
-        while turn is self._turn:
+        while generation is self._turn:
             began, key = self._clock(), f"{number}-{failures}"
             try:
                 await self._program.write(node, key, repr(began).ljust(writers.size))
@@ -209,34 +218,34 @@ class Servers:
                 self._rows.append(("write", number, self._name(node), began, self._clock(), 1))
                 await asyncio.sleep(writers.pause)
 
-    async def _read(self, number: int, node: int, readers: Readers, turn: object) -> None:
+    async def _read(self, number: int, node: int, readers: Readers, generation: object) -> None:
         count = 0
-        while turn is self._turn:
+        while generation is self._turn:
             writer = readers.writers[(number + count) % len(readers.writers)]
             count += 1
             began = self._clock()
             try:
-                found, entry = await self._value(node, writer), 1
+                value, entry = await self._value(node, writer), 1
             except FAILURES:
-                found, entry = -1.0, 0
-            self._rows.append(("read", number, self._name(node), began, self._clock(), entry, writer, found))
+                value, entry = -1.0, 0
+            self._rows.append(("read", number, self._name(node), began, self._clock(), entry, writer, value))
             await asyncio.sleep(readers.pause if entry else _AGAIN)
 
     async def _value(self, node: int, writer: int) -> float:
-        """When the last write began whose answer the writer has."""
+        """Read the start time of a writer's last acknowledged write from a node, or -1 if there is none."""
         text = await self._program.read(node, self._keys[writer]) if writer in self._keys else ""
         return float(text) if text else -1.0
 
     async def values(self, writers: Sequence[int]) -> list[float]:
-        found: list[float] = []
+        start_times: list[float] = []
         async with _limited("do not answer"):
-            while len(found) < len(writers):
+            while len(start_times) < len(writers):
                 await self._find_leader()
                 try:
-                    found.append(await self._value(self._leader, writers[len(found)]))
+                    start_times.append(await self._value(self._leader, writers[len(start_times)]))
                 except FAILURES:
                     await asyncio.sleep(_PAUSE)
-        return found
+        return start_times
 
     def rows(self) -> Iterable[Sequence[Any]]:
         rows, self._rows = self._rows, []
@@ -245,7 +254,7 @@ class Servers:
 
 @asynccontextmanager
 async def _limited(failure: str) -> AsyncIterator[None]:
-    """Raises RuntimeError if it takes too long."""
+    """Limit the duration of the block. Raises RuntimeError with ``failure`` on timeout."""
     try:
         async with asyncio.timeout(_LIMIT):
             yield
@@ -254,8 +263,8 @@ async def _limited(failure: str) -> AsyncIterator[None]:
 
 
 async def _first(*work: Coroutine[None, None, None]) -> None:
-    """Until one of them is done. Raises its error."""
-    tasks = [asyncio.ensure_future(each) for each in work]
+    """Run coroutines until the first finishes, cancel the others, and raise its error if it failed."""
+    tasks = [asyncio.ensure_future(coroutine) for coroutine in work]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         for task in done:

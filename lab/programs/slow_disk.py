@@ -1,15 +1,16 @@
-"""Starts any program with a slow disk: each ``fsync`` and ``fdatasync`` takes longer.
+"""Runs any command with a slow disk, by delaying each ``fsync`` and ``fdatasync``.
 
     python -m caveau.lab.programs.slow_disk 0.05 etcd --name=n1
 
-The first argument is the delay in seconds. Each line of standard input is a new one, which holds for all later syncs.
-The program itself gets no input.
+The first argument is the delay in seconds. Each line of standard input sets a new delay for all later syncs. The
+command itself gets no input.
 
-The kernel asks before each sync (seccomp_unotify(2)). A second process waits for as long as the delay says, and then
-lets the kernel go on. Both processes end together. This works without special rights, on Linux 5.5 or newer. Without a
-delay, a sync takes about 0.03 ms longer.
+The kernel suspends each sync and notifies a second process (seccomp_unotify(2)), which waits for the delay and then
+lets the call continue. Both processes exit together. This needs no privileges, and Linux 5.5 or newer. Without a delay,
+a sync takes about 0.03 ms longer.
 
-The nodes of the laboratory itself do not need this: see ``lab.process.SlowFile``."""
+The lab's own nodes do not need this: see ``lab.process.SlowFile``.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +29,7 @@ from ..parent import end_with_parent
 
 
 class Machine(NamedTuple):
-    """How the kernel calls an architecture, and the numbers of its system calls."""
+    """The kernel's audit ID of an architecture, and its system call numbers."""
 
     name: int
     seccomp: int
@@ -45,25 +46,26 @@ _SET_FILTER, _NEW_LISTENER, _WAIT_KILLABLE = 1, 1 << 3, 1 << 5
 _ALLOW, _ASK = 0x7FFF0000, 0x7FC00000
 _RECEIVE, _ANSWER = 0xC0502100, 0xC0182101
 _GO_ON = 1
-_QUESTION = 80  # bytes; the first eight are its number
+_QUESTION = 80  # the first eight bytes are the notification ID
 
 # <linux/filter.h>
 _LOAD, _IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
-_CALL, _ARCHITECTURE = 0, 4  # where they are in what a filter sees
+_CALL, _ARCHITECTURE = 0, 4  # offsets in struct seccomp_data
 
 _NO_NEW_RIGHTS = 38  # PR_SET_NO_NEW_PRIVS
 
 
 def ask_before_syncs() -> int:
-    """From now on, each sync of this process and its children waits for an answer. Returns the file that has the
-    questions. Raises OSError."""
+    """Install a seccomp filter that suspends each sync of this process and its children, and return the notification
+    descriptor. Raises OSError.
+    """
     machine = _MACHINES.get(os.uname().machine)
     if machine is None or sys.platform != "linux":
         raise OSError(f"this works only with Linux on {' and '.join(_MACHINES)}")
     fsync, fdatasync = machine.syncs
     steps = [
         (_LOAD, 0, 0, _ARCHITECTURE),
-        (_IF_EQUAL, 0, 3, machine.name),  # if not, skip three steps
+        (_IF_EQUAL, 0, 3, machine.name),  # otherwise skip three instructions
         (_LOAD, 0, 0, _CALL),
         (_IF_EQUAL, 2, 0, fsync),
         (_IF_EQUAL, 1, 0, fdatasync),
@@ -73,44 +75,46 @@ def ask_before_syncs() -> int:
     code = ctypes.create_string_buffer(b"".join(struct.pack("=HBBI", *step) for step in steps))
     program = ctypes.create_string_buffer(struct.pack("@HP", len(steps), ctypes.addressof(code)))
     kernel = ctypes.CDLL(None, use_errno=True)
-    kernel.prctl(_NO_NEW_RIGHTS, 1, 0, 0, 0)  # without it, a filter needs special rights
-    for flags in (_NEW_LISTENER | _WAIT_KILLABLE, _NEW_LISTENER):  # before Linux 5.19, a signal began a sync again
-        questions = kernel.syscall(machine.seccomp, _SET_FILTER, flags, program)
-        if questions >= 0:
-            return int(questions)
+    kernel.prctl(_NO_NEW_RIGHTS, 1, 0, 0, 0)  # without this, installing a filter needs privileges
+    for flags in (_NEW_LISTENER | _WAIT_KILLABLE, _NEW_LISTENER):  # before Linux 5.19, a signal restarts the sync
+        notify_fd = kernel.syscall(machine.seccomp, _SET_FILTER, flags, program)
+        if notify_fd >= 0:
+            return int(notify_fd)
     raise OSError(ctypes.get_errno(), f"seccomp: {os.strerror(ctypes.get_errno())}")
 
 
-def answer(questions: int, delays: int, delay: float) -> None:
-    """Answer each question after ``delay`` seconds, until there are no more ``delays`` to read."""
+def answer(notify_fd: int, delay_fd: int, delay: float) -> None:
+    """Let each suspended sync continue after ``delay`` seconds. New delays are read from ``delay_fd``, until its
+    end.
+    """
     waiting: list[tuple[float, int]] = []
     while True:
         pause = max(waiting[0][0] - time.monotonic(), 0.0) if waiting else None
-        ready, _, _ = select([questions, delays], [], [], pause)
-        if delays in ready:
-            lines = os.read(delays, 4096).split()
+        ready, _, _ = select([notify_fd, delay_fd], [], [], pause)
+        if delay_fd in ready:
+            lines = os.read(delay_fd, 4096).split()
             if not lines:
                 return
             delay = float(lines[-1])
-        if questions in ready:
-            question = bytearray(_QUESTION)
-            with suppress(FileNotFoundError):  # who asked has ended
-                ioctl(questions, _RECEIVE, question)
-                heappush(waiting, (time.monotonic() + delay, int.from_bytes(question[:8], sys.byteorder)))
+        if notify_fd in ready:
+            notification = bytearray(_QUESTION)
+            with suppress(FileNotFoundError):  # the caller has exited
+                ioctl(notify_fd, _RECEIVE, notification)
+                heappush(waiting, (time.monotonic() + delay, int.from_bytes(notification[:8], sys.byteorder)))
         while waiting and waiting[0][0] <= time.monotonic():
             with suppress(FileNotFoundError):
-                ioctl(questions, _ANSWER, struct.pack("=QqiI", heappop(waiting)[1], 0, 0, _GO_ON))
+                ioctl(notify_fd, _ANSWER, struct.pack("=QqiI", heappop(waiting)[1], 0, 0, _GO_ON))
 
 
 def main(delay: str, *command: str) -> None:
     end_with_parent()
     try:
-        questions = ask_before_syncs()
+        notify_fd = ask_before_syncs()
     except OSError as error:
         sys.exit(f"disk-delay cannot be used here: {error.strerror or error}")
     if os.fork() == 0:
         end_with_parent()
-        answer(questions, sys.stdin.fileno(), float(delay))
+        answer(notify_fd, sys.stdin.fileno(), float(delay))
     else:
         os.dup2(os.open(os.devnull, os.O_RDONLY), sys.stdin.fileno())
         os.execvp(command[0], command)  # noqa: S606  # the user names the program

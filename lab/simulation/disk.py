@@ -1,4 +1,4 @@
-"""A disk in memory whose power can be cut: what was not synced is gone, or there, or there in part."""
+"""An in-memory disk that can simulate power loss, after which each unsynced write is lost, kept or torn."""
 
 from __future__ import annotations
 
@@ -7,12 +7,14 @@ import random
 
 
 class Data:
+    """The contents of a file: its durable bytes, and the writes that are not synced yet."""
+
     def __init__(self, size: int) -> None:
         self.durable = bytearray(size)
         self.unsynced: list[tuple[int, bytes]] = []
 
     def seen(self) -> bytearray:
-        """With what only the page cache has."""
+        """Return the contents as a reader sees them, including unsynced writes."""
         data = bytearray(self.durable)
         for offset, piece in self.unsynced:
             data[offset : offset + len(piece)] = piece
@@ -47,7 +49,7 @@ class SimulatedFile:
 
 
 class SimulatedDisk:
-    """A ``Disk``. ``fail_after``: acts that succeed before all fail with ``error``."""
+    """An in-memory ``Disk``. After ``fail_after`` more operations, all operations fail with ``error``."""
 
     def __init__(self) -> None:
         self.files: dict[str, Data] = {}
@@ -56,9 +58,9 @@ class SimulatedDisk:
         self.error = errno.EIO
         self.syncs = 0
 
-    def act(self, what: str, size: int = 0) -> None:
-        """``size``: how many bytes it writes."""
-        self.syncs += what == "sync"
+    def act(self, operation: str, size: int = 0) -> None:
+        """Account for a disk operation that writes ``size`` bytes, and raise the injected error if it is due."""
+        self.syncs += operation == "sync"
         if self.fail_after is not None:
             if self.fail_after <= 0:
                 raise OSError(self.error, "injected")
@@ -93,7 +95,9 @@ class SimulatedDisk:
     def close(self) -> None: ...
 
     def cut_power(self, rng: random.Random) -> None:
-        """Each write that was not synced happens, or does not, or in part; names change all or not at all."""
+        """Simulate power loss. Each unsynced write is kept, lost or torn. Unsynced directory changes are all kept or
+        all lost.
+        """
         self.fail_after = None
         for data in {id(d): d for d in (*self.files.values(), *self._durable.values())}.values():
             for offset, piece in data.unsynced:

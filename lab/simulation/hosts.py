@@ -1,4 +1,4 @@
-"""Places of simulated nodes: a simulated process and disk for each."""
+"""Hosts for simulated nodes, each with a simulated process and disk."""
 
 from __future__ import annotations
 
@@ -29,56 +29,59 @@ if TYPE_CHECKING:
     from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 
 _SEGMENT = 1 << 20
-_STARTS = 0.3  # seconds that a process needs before it can take part
-_SYNC = (0.0005, 0.001)  # seconds: the least and the most
-_SPEED = 200e6  # bytes per second that a disk writes
-_THREAD = 5e-5  # seconds that it takes to pass on a task, and its result
-_LOOK = 0.001  # seconds between checks whether a task can begin
+_STARTS = 0.3
+_SYNC = (0.0005, 0.001)  # minimum and maximum
+_SPEED = 200e6
+_THREAD = 5e-5  # for handing a task to a thread and getting its result
+_LOOK = 0.001
 
 
 class TimedDisk(SimulatedDisk):
-    """``took``: how many seconds the current callback or task has spent on it. ``delay``: how much longer each sync
-    takes."""
+    """A simulated disk whose operations take time. ``took`` is the seconds that the current callback or task has spent
+    on it, and ``delay`` is added to each sync.
+    """
 
-    def __init__(self, chance: random.Random) -> None:
+    def __init__(self, rng: random.Random) -> None:
         super().__init__()
-        self._chance = chance
+        self._chance = rng
         self._loop = asyncio.get_running_loop()
         self.took = self.delay = 0.0
 
     def clock(self) -> float:
-        """The time as a program sees it that waits for this disk."""
+        """Return the current time, including the time that the caller has spent waiting for this disk."""
         return self._loop.time() + self.took
 
     def spent(self) -> float:
-        """``took`` since the last call."""
+        """Return ``took`` and reset it to 0."""
         took, self.took = self.took, 0.0
         return took
 
-    def act(self, what: str, size: int = 0) -> None:
-        super().act(what, size)
+    def act(self, operation: str, size: int = 0) -> None:
+        super().act(operation, size)
         self.took += size / _SPEED
-        if what == "sync":
+        if operation == "sync":
             self.took += self._chance.uniform(*_SYNC) + self.delay
 
 
 class SimulatedWorker(Worker):
-    """Each task begins when the one before it has ended, so it may never begin if the process ends. It is done at once,
-    but its result comes only when the disk would have finished."""
+    """Runs tasks one after another in simulated time, so a queued task never runs if the process is killed first.
+
+    A task executes immediately, but its result is delivered only when the disk would have finished.
+    """
 
     def __init__(self, disk: TimedDisk, ready: Callable[[], bool] = lambda: True) -> None:
-        """``ready``: whether a task can begin."""
+        """Create a worker that starts a task only when ``ready()`` is true."""
         self._disk = disk
         self._ready = ready
         self._loop = asyncio.get_running_loop()
         self._waiting: deque[tuple[Callable[[], object], asyncio.Future[object]]] = deque()
 
     def submit(self, task: Callable[[], object]) -> asyncio.Future[object]:
-        done: asyncio.Future[object] = self._loop.create_future()
-        self._waiting.append((task, done))
+        future: asyncio.Future[object] = self._loop.create_future()
+        self._waiting.append((task, future))
         if len(self._waiting) == 1:
             self._next()
-        return done
+        return future
 
     def _next(self) -> None:
         if not self._ready():
@@ -91,9 +94,9 @@ class SimulatedWorker(Worker):
         self._disk.took = before
 
     def _end(self, result: object) -> None:
-        _, done = self._waiting.popleft()
-        if not done.cancelled():
-            done.set_result(result)
+        _, future = self._waiting.popleft()
+        if not future.cancelled():
+            future.set_result(result)
         if self._waiting:
             self._next()
 
@@ -126,15 +129,15 @@ class SimulatedStorage(NodeStorage):
 
 
 class SimulatedHost:
-    """A ``Host``."""
+    """A ``Host`` that runs its node in a simulated process."""
 
     def __init__(
-        self, name: str, names: Sequence[str], wires: Wires, chance: random.Random, timeouts: Callable[[], Timeouts]
+        self, name: str, names: Sequence[str], wires: Wires, rng: random.Random, timeouts: Callable[[], Timeouts]
     ) -> None:
-        self._name, self._names, self._wires, self._chance, self._timeouts = name, names, wires, chance, timeouts
-        self._disk = TimedDisk(chance)
+        self._name, self._names, self._wires, self._chance, self._timeouts = name, names, wires, rng, timeouts
+        self._disk = TimedDisk(rng)
         self._state = State(Configuration())
-        self._processes: list[Process] = []  # the last one runs, unless it was killed
+        self._processes: list[Process] = []  # the last one is running, unless it was killed
         self._node: Node
         self._asked: set[asyncio.Future[Any]] = set()
         self._rows: list[tuple[Any, ...]] = []
@@ -161,16 +164,16 @@ class SimulatedHost:
         engine.subscribe(watched)
         return Node(self._name, engine, record, clock)
 
-    async def ask(self, do: str, **what: Any) -> Any:
+    async def ask(self, method: str, **arguments: Any) -> Any:
         loop = asyncio.get_running_loop()
-        answer = loop.create_future()
-        task = loop.create_task(getattr(self._node, do)(**what), context=self._processes[-1].context)
-        task.add_done_callback(partial(_answer, answer))
-        self._asked.add(answer)
+        result = loop.create_future()
+        task = loop.create_task(getattr(self._node, method)(**arguments), context=self._processes[-1].context)
+        task.add_done_callback(partial(_answer, result))
+        self._asked.add(result)
         try:
-            return await answer
+            return await result
         finally:
-            self._asked.discard(answer)
+            self._asked.discard(result)
 
     async def slow(self, delay: float) -> None:
         self._disk.delay = delay
@@ -185,8 +188,8 @@ class SimulatedHost:
         self._processes[-1].end()
         self._wires.leave(self._names.index(self._name))
         self._state.end(power=False)
-        for answer in self._asked:
-            answer.set_exception(RuntimeError("the node has ended"))
+        for result in self._asked:
+            result.set_exception(RuntimeError("the node has ended"))
 
     def rows(self) -> Iterable[Sequence[Any]]:
         rows = list(self._rows)
@@ -194,13 +197,14 @@ class SimulatedHost:
         return rows
 
 
-def _answer(answer: asyncio.Future[Any], task: asyncio.Task[Any]) -> None:
-    if answer.done():
+def _answer(result: asyncio.Future[Any], task: asyncio.Task[Any]) -> None:
+    """Copy a task's result to ``result``. Storage and membership errors become RuntimeError, as with a real process."""
+    if result.done():
         return
     error = task.exception()
     if isinstance(error, StoreError | MembershipRefused):
-        answer.set_exception(RuntimeError(f"{type(error).__name__}: {error}"))
+        result.set_exception(RuntimeError(f"{type(error).__name__}: {error}"))
     elif error is not None:
-        answer.set_exception(error)
+        result.set_exception(error)
     else:
-        answer.set_result(task.result())
+        result.set_result(task.result())

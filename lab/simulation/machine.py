@@ -1,4 +1,6 @@
-"""A state machine in memory, whose last entries the end of its process takes back, and a power cut more of them."""
+"""An in-memory state machine that loses unflushed entries in a crash, and everything since the last checkpoint on power
+loss.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ class State:
 
     def __init__(self, configuration: Configuration, padding: int = 0, room: int = 500) -> None:
         self.index, self.term, self.snapshot_index, self.configuration = 1, 0, 0, configuration
-        self.size_bytes = 1 << 30  # as much of the log is kept as there may be
+        self.size_bytes = 1 << 30  # so that as much of the log as allowed is kept
         self.rows: dict[str, bytes] = {}
         self.padding = padding
         self._room = room
@@ -28,10 +30,11 @@ class State:
         self._stored = self._durable
 
     def _all(self) -> tuple[Any, ...]:
+        """Return a copy of the whole state."""
         return self.index, self.term, self.snapshot_index, self.configuration, dict(self.rows)
 
     def end(self, power: bool) -> None:
-        """``power``: is cut."""
+        """Simulate a crash by rolling back to the last flush, or to the last checkpoint if ``power`` was lost too."""
         if power:
             self._stored = self._durable
         self.index, self.term, self.snapshot_index, self.configuration, rows = self._stored
@@ -83,7 +86,7 @@ class State:
 
 
 class Source:
-    """A copy of the state, for sending."""
+    """A snapshot that is being sent."""
 
     def __init__(self, state: State) -> None:
         self.index, self.term, self.configuration = state.index, state.term, state.configuration
@@ -97,7 +100,7 @@ class Source:
 
 
 class Sink:
-    """A state that is being received."""
+    """A snapshot that is being received."""
 
     def __init__(self, state: State) -> None:
         self._state = state

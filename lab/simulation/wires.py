@@ -19,15 +19,16 @@ from ..shape import Link, Pair
 from .loop import NOBODY
 
 _AGAIN = 2.0
-"""A node tries again after at most this number of seconds to connect to one that it cannot reach."""
-_HANDSHAKE = 4  # times that packets cross the link before a connection with TLS can be used
-_WAITING = 8 << 20  # bytes that wait for a node before others get their turn
-_PROGRAM = 5e-5  # seconds that a node needs for a message
+"""The maximum delay before a node retries connecting to an unreachable peer."""
+_HANDSHAKE = 4  # one-way trips before a TLS connection is usable
+_WAITING = 8 << 20  # queued for a peer before sending to it pauses
+_PROGRAM = 5e-5  # per message
 
 
 class Wire:
-    """One direction of a connection. ``held``: what cannot leave. ``ended``: a process has, and the other one will hear
-    of it."""
+    """One direction of a connection. ``buffered`` is data that cannot be delivered yet. ``ended`` means that one of the
+    two processes has exited.
+    """
 
     def __init__(self, line: Line) -> None:
         self.line = line
@@ -36,12 +37,14 @@ class Wire:
 
 
 class Wires:
-    def __init__(self, nodes: int, chance: random.Random) -> None:
-        self._chance = chance
+    """The simulated ``Network``, which manages the connections between the nodes."""
+
+    def __init__(self, nodes: int, rng: random.Random) -> None:
+        self._chance = rng
         self._loop = asyncio.get_running_loop()
         self._links = dict.fromkeys(permutations(range(nodes), 2), Link())
-        self._nodes: dict[int, SimulatedTransport] = {}  # those that run
-        self._wires: dict[Pair, Wire] = {}  # while there is a connection
+        self._nodes: dict[int, SimulatedTransport] = {}  # the running nodes
+        self._wires: dict[Pair, Wire] = {}  # the open connections
         self._dialing: set[Pair] = set()
 
     # Network
@@ -66,20 +69,23 @@ class Wires:
     async def change(self, links: Mapping[Pair, Link]) -> None:
         self._links |= links
         for pair, link in links.items():
-            wire, deaf = self._wires.get(pair), self._links[pair[::-1]].cut
-            if wire is not None and wire.line.change(link, deaf, self._loop.time()):
-                held, wire.held = wire.held, deque()
-                for data in held:
+            wire, acks_blocked = self._wires.get(pair), self._links[pair[::-1]].cut
+            if wire is not None and wire.line.change(link, acks_blocked, self._loop.time()):
+                buffered, wire.held = wire.held, deque()
+                for data in buffered:
                     self.send(*pair, data)
 
     # For the transports
 
     def join(self, number: int, node: SimulatedTransport) -> None:
+        """Register a node that has started, and connect it to the others."""
         self._nodes[number] = node
         self.reach_out(number)
 
     def leave(self, number: int) -> None:
-        """The process of this node ends. What it has sent still arrives, and then the end of the connection."""
+        """Unregister a node whose process has exited. What it has sent still arrives, and then the connection
+        closes.
+        """
         if self._nodes.pop(number, None):
             now = self._loop.time()
             for (source, target), wire in list(self._wires.items()):
@@ -90,12 +96,13 @@ class Wires:
                     wire.ended = True
 
     def reach_out(self, number: int) -> None:
-        """The node wants connections to others than before."""
+        """Connect a node to the running nodes after its peers have changed."""
         for other in sorted(self._nodes):
             if other != number:
                 self._dial(number, other)
 
     def room(self, pair: Pair) -> bool:
+        """Return whether the connection is open and has buffer space."""
         wire = self._wires.get(pair)
         return wire is not None and sum(map(len, wire.held)) < _WAITING
 
@@ -116,24 +123,31 @@ class Wires:
 
     def _arrive(self, pair: Pair, wire: Wire, data: bytes) -> None:
         source, target = pair
-        ended = wire.ended and source in self._nodes  # so it is the receiver that has
+        ended = wire.ended and source in self._nodes  # the sender is running, so the receiver has exited
         if self._wires.get(pair) is wire and target in self._nodes and not ended:
             self._nodes[target].arrive(source, data)
 
     def _give_up(self, pair: Pair, wire: Wire, since: float | None = None) -> None:
-        """``since``: only if nothing was acknowledged since then."""
+        """Close the connection if it is still this wire and, with ``since``, has been blocked continuously since
+        then.
+        """
         if self._wires.get(pair) is wire and since in (None, wire.line.stuck):
             self._break(pair)
 
     def _dial(self, a: int, b: int, pause: float = 0.0) -> None:
-        """Connect them, if they are not yet. The one with the lower number stands for both."""
+        """Schedule a connection attempt between two nodes after ``pause`` and the handshake time, unless one is
+        pending.
+        """
         pair = min(a, b), max(a, b)
         if pair not in self._dialing:
             self._dialing.add(pair)
-            away = self._links[pair].delay + self._links[pair[::-1]].delay
-            self._loop.call_at(self._loop.time() + pause + _HANDSHAKE / 2 * away, self._connect, pair, context=NOBODY)
+            round_trip = self._links[pair].delay + self._links[pair[::-1]].delay
+            self._loop.call_at(
+                self._loop.time() + pause + _HANDSHAKE / 2 * round_trip, self._connect, pair, context=NOBODY
+            )
 
     def _connect(self, pair: Pair) -> None:
+        """Complete a connection attempt if both nodes are running and one wants it. Retry later if the link is cut."""
         self._dialing.discard(pair)
         a, b = pair
         if not (a in self._nodes and b in self._nodes and (self._nodes[a].wants(b) or self._nodes[b].wants(a))):
@@ -145,13 +159,13 @@ class Wires:
         if self._links[pair].cut or self._links[pair[::-1]].cut:
             self._dial(a, b, self._chance.random() * _AGAIN)
             return
-        for each in (pair, pair[::-1]):
-            self._wires[each] = Wire(Line(self._links[each], self._chance))
+        for direction in (pair, pair[::-1]):
+            self._wires[direction] = Wire(Line(self._links[direction], self._chance))
         for node, other in (pair, pair[::-1]):
             self._nodes[node].connected(other, True)
 
     def _break(self, pair: Pair) -> None:
-        """The connection ends. Nodes that have ended are not told."""
+        """Close a connection, notify the nodes that are still running, and schedule a reconnect."""
         for node, other in (pair, pair[::-1]):
             if self._wires.pop((node, other), None) is not None and node in self._nodes:
                 self._nodes[node].connected(other, False)
@@ -159,8 +173,9 @@ class Wires:
 
 
 class SimulatedTransport:
-    """A ``Transport``. ``names``: of all nodes, in the order of their numbers. ``clock``: of the node, which can be
-    later than that of the event loop."""
+    """The ``Transport`` of a simulated node. ``names`` lists all nodes by number. The node's ``clock`` can be ahead of
+    the event loop's.
+    """
 
     def __init__(self, wires: Wires, names: Sequence[str], node: str, clock: Callable[[], float]) -> None:
         self._wires, self._names, self._clock = wires, names, clock
@@ -179,11 +194,11 @@ class SimulatedTransport:
 
     def send(self, node: str, message: Message) -> None:
         loop = asyncio.get_running_loop()
-        what = self._number, self._names.index(node), encode(message)
+        arguments = self._number, self._names.index(node), encode(message)
         if (now := self._clock()) > loop.time():
-            loop.call_at(now, self._wires.send, *what, context=NOBODY)
+            loop.call_at(now, self._wires.send, *arguments, context=NOBODY)
         else:
-            self._wires.send(*what)
+            self._wires.send(*arguments)
 
     def can_send(self, node: str) -> bool:
         return self._wires.room((self._number, self._names.index(node)))
@@ -200,8 +215,9 @@ class SimulatedTransport:
         if message := decode(data):
             self._soon(self._receiver.on_message, self._names[source], message)
 
-    def connected(self, other: int, is_there: bool) -> None:
-        self._soon(self._receiver.on_connection_change, self._names[other], is_there)
+    def connected(self, other: int, is_connected: bool) -> None:
+        self._soon(self._receiver.on_connection_change, self._names[other], is_connected)
 
-    def _soon(self, act: Callable[..., None], *about: object) -> None:
-        asyncio.get_running_loop().call_soon(act, *about, context=self._context)
+    def _soon(self, callback: Callable[..., None], *args: object) -> None:
+        """Schedule a callback in this node's simulated process."""
+        asyncio.get_running_loop().call_soon(callback, *args, context=self._context)

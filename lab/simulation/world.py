@@ -1,4 +1,4 @@
-"""Performs an experiment with simulated nodes."""
+"""Runs experiments on simulated nodes."""
 
 from __future__ import annotations
 
@@ -22,33 +22,33 @@ from .wires import Wires
 
 
 def simulated(experiment: Experiment, seed: int) -> Run:
-    """The same seed gives the same run."""
+    """Simulate one run of an experiment. The same seed gives the same run."""
     return simulate(_perform(experiment, seed))
 
 
 async def _perform(experiment: Experiment, seed: int) -> Run:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     names = experiment.nodes
-    wires = Wires(len(names), chance)
+    wires = Wires(len(names), rng)
     timeouts = partial(Timeouts.custom, experiment.election, experiment.heartbeat)
-    cluster = Cluster(names, [SimulatedHost(name, names, wires, chance, timeouts) for name in names], wires)
+    cluster = Cluster(names, [SimulatedHost(name, names, wires, rng, timeouts) for name in names], wires)
     await cluster.start()
     return await perform(experiment, cluster)
 
 
 def outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[Outcome]:
-    """In the order of the seeds."""
+    """Simulate a run for each seed in a process pool, and yield the outcomes in the order of the seeds."""
     with ProcessPoolExecutor(os.cpu_count(), initializer=_begin) as pool:
         try:
             yield from pool.map(partial(_outcome, experiment), seeds)
         except BaseException:
-            pool.shutdown(cancel_futures=True)  # the runs that have begun are short
+            pool.shutdown(cancel_futures=True)  # the runs already in progress are short
             raise
 
 
 def _begin() -> None:
     logging.disable()
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the process that waits for this one
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent process handles Ctrl-C
 
 
 def _outcome(experiment: Experiment, seed: int) -> Outcome:

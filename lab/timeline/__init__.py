@@ -1,4 +1,5 @@
-"""A page that shows a run on a time line. It is a single file, and needs no server.
+"""A self-contained HTML page that shows a run on a timeline.
 
-``page`` makes it from ``page.html``, ``page.css`` and ``page.js``. ``paper`` knows which sentence of the Raft paper
-each line of the page shows."""
+``page`` builds it from ``page.html``, ``page.css`` and ``page.js``. ``paper`` maps each kind of event to the relevant
+rule of the Raft paper.
+"""

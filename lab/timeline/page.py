@@ -1,4 +1,4 @@
-"""Writes the page of a run."""
+"""Writes the HTML timeline of a run."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from ..experiments.story import figure, measured
 from .paper import RULES
 
 _MOST = 40_000
-"""Messages and writes in a page. If there are more, it shows only some of the entries."""
+"""The limit for messages and writes on a page. Larger runs are downsampled."""
 _OF_ENTRIES = ("append", "answer", "read", "index")
 
 
 def write(path: Path, run: Run, settings: Mapping[str, str]) -> None:
-    """``settings``: everything with which the run was made."""
+    """Write the timeline page of a run to ``path``. ``settings`` are shown on the page."""
     parts = files(__package__)
     page = parts.joinpath("page.html").read_text()
     title = run.experiment.title or "An experiment with Raft"
@@ -35,12 +35,12 @@ def write(path: Path, run: Run, settings: Mapping[str, str]) -> None:
 
 
 def _json(data: object) -> str:
-    """JSON in which no text of a user can end the script around it."""
+    """Encode JSON with ``<`` escaped, so that user text cannot close the enclosing script element."""
     return json.dumps(data, separators=(",", ":")).replace("<", "\\u003c")
 
 
 def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
-    """Times are in seconds."""
+    """Return the data that ``page.js`` displays. Times are in seconds."""
     messages, writes, every = _some(run)
     return {
         "nodes": run.experiment.nodes,
@@ -48,7 +48,9 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
         "experiment": run.experiment.text,
         "settings": list(settings.items()),
         "measures": [[name, figure(name, MEASURES[name].of(run)), MEASURES[name].text] for name in measured(run)],
-        "leader": next((each.source for each in run.messages if each.kind == "append"), run.experiment.nodes[0]),
+        "leader": next(
+            (message.source for message in run.messages if message.kind == "append"), run.experiment.nodes[0]
+        ),
         "wrong": list(map(str, run.wrong)),
         "every": every,
         "faults": _rows(run.faults),
@@ -66,26 +68,34 @@ def _rows(rows: Iterable[Sequence[Any]]) -> list[list[Any]]:
 
 
 def _some(run: Run) -> tuple[Sequence[Message], Sequence[Write], int]:
-    """The messages and writes of every n-th entry, and this number. Those without an entry are all there."""
+    """Downsample a large run. Returns the messages and writes of every n-th entry, and n. Those without an entry are
+    all kept.
+    """
     every, messages, writes = 1, run.messages, run.writes
     while len(messages) + len(writes) > _MOST and every < 1 << 20:
         every *= 2
-        messages = [each for each in messages if each.kind not in _OF_ENTRIES or (each.last and each.last % every == 0)]
-        writes = [each for each in writes if each.entry % every == 0]
+        messages = [
+            record
+            for record in messages
+            if record.kind not in _OF_ENTRIES or (record.last and record.last % every == 0)
+        ]
+        writes = [record for record in writes if record.entry % every == 0]
     return messages, writes, every
 
 
 def _entries(run: Run, every: int) -> Iterable[list[Any]]:
-    """The entry, its leader, and when it was in the log, on the leader's disk, committed, and answered."""
-    answered: dict[tuple[str, int], float] = {}
-    for write in run.writes:  # in the order of their ends
-        answered.setdefault((write.node, write.entry), write.ended)
-    for each in run.stages:
-        trace, key = each.trace, (each.node, each.trace["index"])
+    """Yield each entry's index and leader, and the times at which it was appended, synced, committed and
+    acknowledged.
+    """
+    acknowledged: dict[tuple[str, int], float] = {}
+    for write in run.writes:  # sorted by end time
+        acknowledged.setdefault((write.node, write.entry), write.ended)
+    for stages in run.stages:
+        trace, key = stages.trace, (stages.node, stages.trace["index"])
         if key[1] % every:
             continue
-        end = answered[key]
+        end = acknowledged[key]
         committed = end - trace["apply"]
         synced = committed - trace["quorum"]
         times = (synced - trace["fsync"] - trace["write"], synced, committed, end)
-        yield [key[1], each.node, *(round(time, 6) for time in times)]
+        yield [key[1], stages.node, *(round(time, 6) for time in times)]

@@ -1,4 +1,4 @@
-"""The rules of the Raft paper, in our own words."""
+"""The rules of the Raft paper, paraphrased."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ DISSERTATION = "https://github.com/ongardie/dissertation"
 
 
 class Rule(NamedTuple):
-    """``section``: where it stands. ``source``: the address of the text."""
+    """A rule, with the ``section`` that states it and the URL of its ``source``."""
 
     section: str
     text: str

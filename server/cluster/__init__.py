@@ -1,5 +1,5 @@
 """How nodes find, trust and describe each other.
 
-``certificates`` has a node's certificate, ``port`` accepts connections of other nodes, and ``store`` is the physical
-store. ``Cluster`` combines them for the server. ``role``: who answers a request.
+``certificates`` issues node certificates, ``port`` accepts connections from other nodes, and ``store`` is the physical
+store. ``Cluster`` combines them for the server. ``role`` decides which node handles a request.
 """

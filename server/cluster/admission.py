@@ -1,7 +1,7 @@
-"""Admission of new nodes, on the leader. A node must prove that it has the seal's key or a join token.
+"""Admits new nodes to the cluster, on the leader. A node must prove that it has the seal's key or a join token.
 
-A challenge can be answered once, within ten minutes. A join token can be used once, within its lifetime. The new member
-gets a certificate for a key that it has created itself.
+A challenge can be answered once, within ten minutes. A join token can be used once, within its TTL. The new member gets
+a certificate for a key that it generated itself.
 """
 
 from __future__ import annotations
@@ -32,20 +32,24 @@ if TYPE_CHECKING:
     from ..seal.unseal import SealCore
 
 NODES = "core/raft/node/"
-"""The prefix of the records of the members. The rest of the key is the node's id."""
+"""The storage prefix of the member records. The rest of the key is the node ID."""
 TOKENS = "core/raft/join-token/"
 _CHALLENGE_SECONDS = 600.0
 _CHALLENGES = 1000
 
 
 class Admission:
+    """The leader's side of the join protocol."""
+
     def __init__(self, cluster: LocalNode, seal: SealCore) -> None:
         self._cluster, self._seal = cluster, seal
         self._challenges: dict[str, tuple[float, bytes]] = {}  # by node: expiry and secret, oldest first
         self._admitting = asyncio.Lock()  # otherwise concurrent requests could use one join token or one node ID
 
     async def challenge(self, node: str) -> dict[str, Any]:
-        """Create a challenge for a node. The result includes what the node needs to ask people for key shares."""
+        """Create an encrypted challenge for a joining node, along with the seal configuration that it needs to collect
+        key shares.
+        """
         self._cluster.check_leading()
         if not NODE.fullmatch(node):
             raise InvalidRequest("server_id must be provided: up to 64 letters, digits, dots, dashes and underscores")
@@ -72,69 +76,74 @@ class Admission:
         }
 
     async def make_token(self, seconds: float) -> str:
-        """Create a token with which one node can join within ``seconds``."""
+        """Create and store a single-use join token that expires after ``seconds``."""
         self._cluster.check_leading()
         name, secret = os.urandom(proof.TOKEN_ID), os.urandom(proof.SECRET)
-        ends = self._cluster.clock.time() + seconds
-        stored = orjson.dumps({"secret": proof.encode(secret), "ends": ends})
+        expires_at = self._cluster.clock.time() + seconds
+        stored = orjson.dumps({"secret": proof.encode(secret), "ends": expires_at})
         await self._cluster.write({TOKENS + name.hex(): stored})
         return proof.make_token(name, secret)
 
-    async def admit(self, answer: Answer) -> dict[str, Any]:
-        """Make a node a member, and issue its certificate. Raises InvalidRequest."""
+    async def admit(self, request: Answer) -> dict[str, Any]:
+        """Verify a join request, add the node as a non-voter, and issue its certificate. Raises InvalidRequest."""
         async with self._admitting:
-            return await self._admit(answer)
+            return await self._admit(request)
 
-    async def _admit(self, answer: Answer) -> dict[str, Any]:
+    async def _admit(self, request: Answer) -> dict[str, Any]:
         self._cluster.check_leading()
         cluster = self._cluster
-        secret, changes = await self._secret(answer)
-        proof.check(answer.answer, secret, "node", *answer.claims)
-        key = _public_key(answer.public_key)
-        address = _address(answer.cluster_addr)
+        secret, changes = await self._secret(request)
+        proof.check(request.answer, secret, "node", *request.claims)
+        key = _public_key(request.public_key)
+        address = _address(request.cluster_addr)
         members = cluster.engine.status.configuration
-        known = members.find(answer.server_id)
-        if known is not None and known.voter:
+        existing = members.find(request.server_id)
+        if existing is not None and existing.voter:
             raise InvalidRequest(
-                f"the cluster already has a node with the node_id {answer.server_id}: give this one another node_id; if"
+                f"the cluster already has a node with the node_id {request.server_id}: give this one another node_id; "
+                "if"
                 " it replaces that node, first run: operator raft remove-peer"
             )
         for other in members.servers:
-            if other.address == address and other.id != answer.server_id:
+            if other.address == address and other.id != request.server_id:
                 raise InvalidRequest(
                     f"{address} is the address of node {other.id}: if this node replaces it, first run:"
                     f" operator raft remove-peer {other.id}"
                 )
-        changes[NODES + answer.server_id] = MemberRecord(answer.non_voter, secrets.token_hex(16)).dump()
+        changes[NODES + request.server_id] = MemberRecord(request.non_voter, secrets.token_hex(16)).dump()
         await cluster.write(changes)
-        if known is not None:  # it comes with an empty directory, so nothing that is known about it still holds
-            await cluster.engine.remove(answer.server_id)
-        await cluster.engine.add(Server(answer.server_id, address, voter=False))
-        certificate, authority = await cluster.issue(answer.server_id, key)
-        told = certificate.decode(), authority.decode()
+        # The node rejoins with an empty directory, so its old replication progress is no longer valid.
+        if existing is not None:
+            await cluster.engine.remove(request.server_id)
+        await cluster.engine.add(Server(request.server_id, address, voter=False))
+        certificate, authority = await cluster.issue(request.server_id, key)
+        pems = certificate.decode(), authority.decode()
         return {
-            "certificate": told[0],
-            "authority": told[1],
-            "proof": proof.prove(secret, "cluster", answer.server_id, *told),
+            "certificate": pems[0],
+            "authority": pems[1],
+            "proof": proof.prove(secret, "cluster", request.server_id, *pems),
         }
 
-    async def _secret(self, answer: Answer) -> tuple[bytes, dict[str, bytes | None]]:
-        """Return the secret that the node must know, and the changes that prevent a second use of it."""
+    async def _secret(self, request: Answer) -> tuple[bytes, dict[str, bytes | None]]:
+        """Return the secret that the node must know (challenge or join token), and the storage changes that consume it.
+
+        Raises InvalidRequest if it is unknown or has expired.
+        """
         now = self._cluster.clock.time()
-        if not answer.token:
-            ends, secret = self._challenges.pop(answer.server_id, (0.0, b""))
-            if ends <= now:
-                raise InvalidRequest(f"no expected answer for the server id provided: {answer.server_id[:64]}")
+        if not request.token:
+            expires_at, secret = self._challenges.pop(request.server_id, (0.0, b""))
+            if expires_at <= now:
+                raise InvalidRequest(f"no expected answer for the server id provided: {request.server_id[:64]}")
             return secret, {}
-        key = TOKENS + answer.token
-        raw = await self._cluster.read(key) if re.fullmatch("[0-9a-f]{18}", answer.token) else None
+        key = TOKENS + request.token
+        raw = await self._cluster.read(key) if re.fullmatch("[0-9a-f]{18}", request.token) else None
         stored: Mapping[str, Any] = {"ends": 0.0} if raw is None else orjson.loads(raw)
         if stored["ends"] <= now:
             raise InvalidRequest("the join token is unknown, used, or too old: make a new one")
         return decode(stored["secret"]), {key: None}
 
     async def _wrapping(self) -> Any:
-        """Return the seal that encrypts challenges. A new node must have its key."""
+        """Return the seal that encrypts challenges. A joining node must have its key."""
         if not self._seal.by_shares:
             return self._seal.mechanism
         key = await self._cluster.read(SHAMIR_KEY)
@@ -143,6 +152,7 @@ class Admission:
 
 
 def _public_key(text: str) -> ec.EllipticCurvePublicKey:
+    """Parse a base64 DER public key. Raises InvalidRequest unless it is a P-256 key."""
     try:
         key = serialization.load_der_public_key(decode(text, "public_key is not base64"))
     except ValueError:
@@ -153,6 +163,7 @@ def _public_key(text: str) -> ec.EllipticCurvePublicKey:
 
 
 def _address(text: str) -> str:
+    """Return ``text`` if it is a cluster address with a host. Raises InvalidRequest otherwise."""
     try:
         host, _ = split_address(text)
     except ValueError as error:

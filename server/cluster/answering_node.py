@@ -1,4 +1,4 @@
-"""Which node answers a request: any with the data, the one that got it, or the active one. Its route says so."""
+"""Decides from a request's route whether a standby can handle it or must forward it to the active node."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ READS: Final = frozenset({"read", "list", "scan", "header", "help"})
 
 
 async def can_any_node_answer(namespaces: Namespaces, incoming: Incoming) -> bool:
-    """Whether a standby can answer the request. This uses the mounts that it knows. If these are out of date, it does
-    no harm: a request that tries to write is forwarded."""
+    """Return whether a standby can handle the request itself.
+
+    This uses the standby's mount table. A stale table is harmless, because a request that tries to write is forwarded.
+    """
     if incoming.wrap_ttl:
         return False
     try:
@@ -23,16 +25,16 @@ async def can_any_node_answer(namespaces: Namespaces, incoming: Incoming) -> boo
         tenant = await namespaces.tenant(namespace)
     except NotFound:
         return incoming.op in READS
-    found = tenant.router.match(path)
-    if found is not None and found[0].entry.registered:  # the program only runs on the active node
+    match = tenant.router.match(path)
+    if match is not None and match[0].entry.registered:  # external plugins run only on the active node
         return False
     if incoming.op == "help":
         return True
-    if found is None:
+    if match is None:
         return False
-    mount, below = found
+    mount, relative_path = match
     try:
-        route, _ = mount.engine.match(incoming.op, below)
+        route, _ = mount.engine.match(incoming.op, relative_path)
     except CaveauError:  # there is no such route
         return incoming.op in READS
     if route.node or mount.point == "sys/":

@@ -1,5 +1,8 @@
-"""What the leader does by itself with the members of the cluster: a new node gets a vote when it has been healthy for a
-while. If ``cleanup_dead_servers`` is set, a node that has been unreachable for a long time is removed."""
+"""Autopilot: automatic membership management on the leader.
+
+A new node is promoted to voter once it has been healthy for a while. If ``cleanup_dead_servers`` is set, a node that
+has been unreachable for a long time is removed.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ from .local_node import LocalNode
 _log = logging.getLogger(__name__)
 
 SETTINGS = "core/raft/autopilot"
-_SOONEST_REMOVAL = 60.0  # seconds without contact: a node that restarts must keep its place
+_SOONEST_REMOVAL = 60.0  # so that a node that only restarts is not removed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,8 +55,11 @@ class AutopilotSettings(Settings):
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """The health of one member. ``silent``: seconds since the leader last heard from it. ``last``: index of the last
-    log entry that it has. ``stable``: when ``healthy`` last changed, in seconds since the epoch."""
+    """The health of one member.
+
+    ``seconds_since_contact`` is the time since the leader last heard from it. ``last_index`` is the index of its last
+    log entry. ``stable_since`` is the Unix time at which ``healthy`` last changed.
+    """
 
     server: Server
     silent: float
@@ -69,15 +75,16 @@ class Autopilot:
     def __init__(self, cluster: LocalNode) -> None:
         self._cluster = cluster
         self._since: dict[str, tuple[bool, float]] = {}  # by node: whether it is healthy, and since when
-        self._known: dict[str, float] = {}  # by node: when this leader began to watch it
-        self._last: list[Health] = []  # what ``tick`` has seen
+        self._known: dict[str, float] = {}  # by node: when this leader first saw it
+        self._last: list[Health] = []  # from the latest ``tick``
 
     async def settings(self) -> AutopilotSettings:
+        """Return the stored autopilot settings, or the defaults."""
         raw = await self._cluster.read(SETTINGS)
         return AutopilotSettings.load(raw) if raw else AutopilotSettings()
 
     async def configure(self, changes: Mapping[str, Any]) -> list[str]:
-        """Change some settings, and return warnings. Raises InvalidRequest, and then changes nothing."""
+        """Update the settings and return warnings. Raises InvalidRequest, and changes nothing, if they are invalid."""
         old, warnings = await self.settings(), []
         settings = replace(old, **{name: type(getattr(old, name))(value) for name, value in changes.items()})
         settings.check()
@@ -88,50 +95,54 @@ class Autopilot:
         return warnings
 
     def forget(self) -> None:
-        """Called when this node becomes the leader, since it did not watch the members before."""
+        """Discard the health history. Called when this node becomes the leader, because it did not track the members
+        before.
+        """
         self._since.clear()
         self._known.clear()
         self._last = []
 
     @staticmethod
     def failure_tolerance(members: list[Health]) -> int:
-        """How many healthy voters can fail before there is no majority."""
-        voters = [each for each in members if each.server.voter]
-        return max(sum(each.healthy for each in voters) - (len(voters) // 2 + 1), 0)
+        """Return how many healthy voters can fail without losing quorum."""
+        voters = [member for member in members if member.server.voter]
+        return max(sum(member.healthy for member in voters) - (len(voters) // 2 + 1), 0)
 
     def measure(self) -> Iterator[Value]:
+        """Yield the autopilot gauges, if this node is the leader."""
         if self._last and self._cluster.engine.is_leader:
-            yield value("autopilot.healthy", float(all(each.healthy for each in self._last)))
+            yield value("autopilot.healthy", float(all(member.healthy for member in self._last)))
             yield value("autopilot.failure_tolerance", float(self.failure_tolerance(self._last)))
-            for each in self._last:
-                yield value("autopilot.node.healthy", float(each.healthy), node_id=each.server.id)
+            for member in self._last:
+                yield value("autopilot.node.healthy", float(member.healthy), node_id=member.server.id)
 
     def look(self, settings: AutopilotSettings) -> list[Health]:
+        """Evaluate and return the health of every member, and record when it changed."""
         status, now = self._cluster.engine.status, self._cluster.clock.time()
         peers = {peer.id: peer for peer in status.peers}
-        found = []
+        health = []
         for server in status.configuration.servers:
-            itself = server.id == status.node
+            is_self = server.id == status.node
             peer = peers.get(server.id)
-            known = self._known[server.id] = min(self._known.get(server.id, now), now)  # the clock may be set back
-            healthy = itself or (peer is not None and _healthy(peer, status, settings))
+            first_seen = self._known[server.id] = min(self._known.get(server.id, now), now)  # the clock may be set back
+            healthy = is_self or (peer is not None and _healthy(peer, status, settings))
             before = self._since.get(server.id)
             if before is None or before[0] != healthy or before[1] > now:
                 before = self._since[server.id] = healthy, now
-            found.append(
+            health.append(
                 Health(
                     server,
-                    0.0 if itself or peer is None else min(peer.seconds_since_contact, now - known),
-                    itself or (peer is not None and peer.connected),
+                    0.0 if is_self or peer is None else min(peer.seconds_since_contact, now - first_seen),
+                    is_self or (peer is not None and peer.connected),
                     healthy,
-                    status.last_index if itself else peer.match_index if peer else 0,
+                    status.last_index if is_self else peer.match_index if peer else 0,
                     before[1],
                 )
             )
         members = {server.id for server in status.configuration.servers}
-        for gone in self._known.keys() - members:
-            del self._known[gone], self._since[gone]
-        return found
+        for removed in self._known.keys() - members:
+            del self._known[removed], self._since[removed]
+        return health
 
     async def tick(self) -> None:
         """Promote or remove one member at most, because each change affects whether the next is safe."""
@@ -146,29 +157,34 @@ class Autopilot:
             _log.info("autopilot: %s; it is tried again", error)
 
     async def _promote(self, members: list[Health], settings: AutopilotSettings) -> bool:
+        """Promote the first non-voter that has been healthy long enough and may vote. Returns whether there was one."""
         now = self._cluster.clock.time()
-        for each in members:
-            stable = each.healthy and now - each.stable >= settings.server_stabilization_time
-            if not each.server.voter and stable and not (await self._cluster.record(each.server.id)).non_voter:
-                await self._cluster.engine.promote(each.server.id)
-                _log.info("node %s is well and has the whole log: it votes from now on", each.server.id)
+        for member in members:
+            stable = member.healthy and now - member.stable >= settings.server_stabilization_time
+            if not member.server.voter and stable and not (await self._cluster.record(member.server.id)).non_voter:
+                await self._cluster.engine.promote(member.server.id)
+                _log.info("node %s is well and has the whole log: it votes from now on", member.server.id)
                 return True
         return False
 
     async def _clean_up(self, members: list[Health], settings: AutopilotSettings) -> None:
-        voters = [each for each in members if each.server.voter]
-        dead = [each for each in members if each.silent > settings.dead_server_last_contact_threshold]
-        dead_voters = [each for each in dead if each.server.voter]
-        for each in dead:
-            if each.server.voter and (
+        """Remove at most one dead member. A voter is kept if that would violate ``min_quorum`` or if there is no live
+        majority.
+        """
+        voters = [member for member in members if member.server.voter]
+        dead = [member for member in members if member.silent > settings.dead_server_last_contact_threshold]
+        dead_voters = [member for member in dead if member.server.voter]
+        for member in dead:
+            if member.server.voter and (
                 len(voters) - 1 < settings.min_quorum or len(voters) - len(dead_voters) <= len(voters) // 2
             ):
                 continue
-            await self._cluster.remove(each.server.id)
-            _log.warning("node %s was removed: nobody has heard of it for %.0f s", each.server.id, each.silent)
+            await self._cluster.remove(member.server.id)
+            _log.warning("node %s was removed: nobody has heard of it for %.0f s", member.server.id, member.silent)
             return
 
 
 def _healthy(peer: Peer, status: Status, settings: AutopilotSettings) -> bool:
-    near = status.last_index - peer.match_index <= settings.max_trailing_logs
-    return peer.connected and near and peer.seconds_since_contact <= settings.last_contact_threshold
+    """Return whether a peer is connected, caught up and recently heard from."""
+    caught_up = status.last_index - peer.match_index <= settings.max_trailing_logs
+    return peer.connected and caught_up and peer.seconds_since_contact <= settings.last_contact_threshold

@@ -1,12 +1,12 @@
-"""How nodes recognize each other: the cluster's own certificate authority, and the TLS contexts that use it.
+"""Mutual TLS between nodes: the cluster's own certificate authority (CA), and the TLS contexts that use it.
 
-The authority is created when the server is initialised, and stored behind the barrier. An unsealed node issues its own
-certificate, and renews it long before it expires. The authority itself does not expire (RFC 5280 section 4.1.2.5),
-since nobody outside the cluster has a reason to trust it. A node's id is the only DNS name in its certificate.
+The CA is created when the server is initialized, and is stored behind the barrier. An unsealed node issues its own
+certificate and renews it long before it expires. The CA itself does not expire (RFC 5280 section 4.1.2.5), since
+nothing outside the cluster has a reason to trust it. A node's ID is the only DNS name in its certificate.
 
-An authority is replaced by a new one with the same name. The old one also signs a certificate for the new one's key
-(RFC 4210 section 4.4, "new with old"). Nodes send it along with their own, so that nodes that know only the old
-authority trust them. Nodes that know the new authority still trust the old one. So they need not switch all at once.
+Rotation replaces the CA with a new one of the same name. The old CA cross-signs the new key (RFC 4210 section 4.4, "new
+with old"). Nodes send that certificate along with their own, so that nodes that know only the old CA trust them. Nodes
+that know the new CA still trust the old one. So the nodes need not switch at the same time.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from ...framework.trust import present
 LIFE = 24 * 3600.0
 """Seconds for which a node's certificate is valid."""
 OVERLAP = LIFE + 3600.0
-"""Minimum seconds for which the previous authority stays trusted: until its certificates with ``LIFE`` expire."""
+"""The minimum time for which the previous CA stays trusted, so that the node certificates it issued can expire."""
 RENEWED = LIFE / 3
 """Seconds before its expiry at which a node's certificate is renewed."""
 SKEW = timedelta(hours=1)
@@ -43,7 +43,7 @@ _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """``authority``: whom the node trusts. ``begins`` and ``ends`` are in seconds since the epoch."""
+    """A node's TLS key and certificate, and the CA certificates that it trusts. The validity bounds are Unix times."""
 
     key: ec.EllipticCurvePrivateKey
     certificate: bytes  # PEM
@@ -52,19 +52,24 @@ class Credentials:
     ends: float
 
     @classmethod
-    def of(cls, key: ec.EllipticCurvePrivateKey, certificate: bytes, authority: bytes) -> Self:
-        """Raises ValueError if ``certificate`` is not a certificate for ``key``."""
-        read = x509.load_pem_x509_certificate(certificate)
-        if read.public_key() != key.public_key():
+    def of(cls, key: ec.EllipticCurvePrivateKey, certificate: bytes, ca_pem: bytes) -> Self:
+        """Build credentials from a key and PEM certificates. Raises ValueError if ``certificate`` is not for
+        ``key``.
+        """
+        parsed = x509.load_pem_x509_certificate(certificate)
+        if parsed.public_key() != key.public_key():
             raise ValueError("the certificate is of another key")
-        valid = read.not_valid_before_utc.timestamp(), read.not_valid_after_utc.timestamp()
-        return cls(key, certificate, authority, *valid)
+        valid = parsed.not_valid_before_utc.timestamp(), parsed.not_valid_after_utc.timestamp()
+        return cls(key, certificate, ca_pem, *valid)
 
 
 @dataclass(slots=True)
 class Authority:
-    """The cluster's certificate authority. ``_before``: the previous one, while it is trusted. ``_signed``: this
-    authority's key, signed by that one."""
+    """The cluster's certificate authority.
+
+    After a rotation, ``_previous`` is the old CA certificate for as long as it is trusted, and ``_cross_signed`` is the
+    certificate that the old CA issued for this CA's key.
+    """
 
     _key: ec.EllipticCurvePrivateKey
     _certificate: x509.Certificate
@@ -73,27 +78,31 @@ class Authority:
 
     @classmethod
     def make(cls, now: float) -> Self:
+        """Generate a self-signed CA with a random key."""
         key = new_key()
         name = common_name(f"Caveau cluster {secrets.token_hex(4)}")
         return cls(key, _ca(name, key, key, now))
 
     @classmethod
     def derive(cls, root_key: bytes, now: float) -> Self:
-        """Create an authority whose key is derived from the root key. All nodes with this root key trust it before they
-        have agreed on one."""
+        """Create a CA whose key is derived from the root key, so that all nodes with that root key trust it without
+        coordination.
+        """
         material = HKDF(hashes.SHA256(), 48, None, b"certificate authority of the cluster").derive(root_key)
         key = ec.derive_private_key(int.from_bytes(material) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
         return cls(key, _ca(common_name("Caveau cluster"), key, key, now))
 
     def successor(self, now: float) -> Self:
-        """Create a new authority, which is trusted by everyone who trusts this one."""
+        """Create the next CA, cross-signed by this one so that nodes that trust this one also trust it."""
         key, name = new_key(), self._certificate.subject
         return type(self)(key, _ca(name, key, key, now), _ca(name, key, self._key, now), self._certificate)
 
     def alone(self) -> Self:
+        """Return this CA without the previous one, which ends the trust in it."""
         return type(self)(self._key, self._certificate)
 
     def dump(self) -> bytes:
+        """Serialize the private key and the certificates as PEM."""
         return key_pem(self._key) + _pem(self._certificate, self._signed, self._before)
 
     @classmethod
@@ -105,61 +114,73 @@ class Authority:
 
     @property
     def pem(self) -> bytes:
+        """The trust bundle: this CA's certificate, and the previous one while it is still trusted."""
         return _pem(self._certificate, self._before)
 
     @property
     def follows(self) -> bool:
+        """Whether the previous CA is still trusted."""
         return self._before is not None
 
     @property
     def begins(self) -> float:
-        """From when on this authority is valid, in seconds since the epoch."""
+        """The Unix time from which this CA is valid."""
         return self._certificate.not_valid_before_utc.timestamp()
 
     @property
     def since(self) -> float:
-        """When this authority was created, in seconds since the epoch."""
+        """The Unix time at which this CA was created."""
         return self.begins + SKEW.total_seconds()
 
     def describe(self) -> dict[str, str]:
-        told = {"fingerprint": self._certificate.fingerprint(hashes.SHA256()).hex()}
+        """Return the SHA-256 fingerprints of this CA and, if it is still trusted, the previous one."""
+        fingerprints = {"fingerprint": self._certificate.fingerprint(hashes.SHA256()).hex()}
         if self._before is not None:
-            told["previous_fingerprint"] = self._before.fingerprint(hashes.SHA256()).hex()
-        return told
+            fingerprints["previous_fingerprint"] = self._before.fingerprint(hashes.SHA256()).hex()
+        return fingerprints
 
     def issue(
-        self, node: str, key: ec.EllipticCurvePublicKey, now: float, life: float = LIFE, admission: str = ""
+        self, node: str, key: ec.EllipticCurvePublicKey, now: float, ttl: float = LIFE, admission: str = ""
     ) -> bytes:
-        """Issue a certificate for a node. Returns PEM, which includes the certificate that the previous authority has
-        signed for this one, if any. ``now``: seconds since the epoch; ``admission``: see ``admission_of``."""
+        """Issue a node certificate that is valid for ``ttl`` seconds from the Unix time ``now``.
+
+        Returns PEM, followed by the cross-signed CA certificate if there is one. For ``admission``, see
+        ``get_admission_id``.
+        """
         attributes = [x509.NameAttribute(NameOID.COMMON_NAME, node)]
         if admission:
             attributes.append(x509.NameAttribute(NameOID.SERIAL_NUMBER, admission))
         name = x509.Name(attributes)
-        ends = datetime.fromtimestamp(now + life, UTC)
+        not_after = datetime.fromtimestamp(now + ttl, UTC)
         names = x509.SubjectAlternativeName([x509.DNSName(node)])
         purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-        issued = certificate(name, self._certificate.subject, key, self._key, _begin(now), ends, names, purposes)
+        issued = certificate(name, self._certificate.subject, key, self._key, _begin(now), not_after, names, purposes)
         return _pem(issued, self._signed)
 
     def credentials(self, node: str, now: float) -> Credentials:
+        """Generate a key for a node and issue its certificate."""
         key = new_key()
         return Credentials.of(key, self.issue(node, key.public_key(), now), self.pem)
 
 
 class TlsContexts:
-    """Each new certificate gets new contexts, since OpenSSL may be using the old ones in another thread."""
+    """The server and client TLS contexts of the cluster port.
+
+    Each new certificate gets new contexts, because OpenSSL may be using the old ones in another thread.
+    """
 
     def __init__(self, protocols: Iterable[str]) -> None:
-        """``protocols``: ALPN names of the protocols that this node supports."""
+        """Create contexts without a certificate. ``protocols`` are the ALPN names that this node supports."""
         self.credentials: Credentials | None = None
         self._protocols = tuple(protocols)
         self.server, self._clients = self._contexts()
 
     def client(self, protocol: str) -> ssl.SSLContext:
+        """Return the client context that negotiates the ALPN ``protocol``."""
         return self._clients[protocol]
 
     async def use(self, credentials: Credentials) -> None:
+        """Replace all contexts with new ones that use ``credentials``."""
         self.server, self._clients = await asyncio.to_thread(self._loaded, credentials)
         self.credentials = credentials
 
@@ -170,6 +191,7 @@ class TlsContexts:
         return _context(ssl.PROTOCOL_TLS_SERVER), clients
 
     def _loaded(self, credentials: Credentials) -> tuple[ssl.SSLContext, dict[str, ssl.SSLContext]]:
+        """Return a new server context and new client contexts with ``credentials`` loaded."""
         server, clients = self._contexts()
         password = secrets.token_urlsafe(32)  # OpenSSL reads keys from files, so the key is encrypted there
         key = key_pem(credentials.key, serialization.BestAvailableEncryption(password.encode()))
@@ -180,27 +202,33 @@ class TlsContexts:
 
 
 def admission_of(certificate: Mapping[str, Any]) -> str:
-    """Return the id of the admission for which this certificate was issued: the serial number in its subject, in the
-    form of ``SSLSocket.getpeercert``. Empty if it has none."""
+    """Return the admission ID (see ``MemberRecord``) in a certificate from ``SSLSocket.getpeercert``, or "" if it has
+    none.
+
+    The ID is stored as the subject's serial number.
+    """
     subject = dict(pair for part in certificate.get("subject", ()) for pair in part)
     return str(subject.get("serialNumber", ""))
 
 
 def _pem(*certificates: x509.Certificate | None) -> bytes:
-    return b"".join(each.public_bytes(serialization.Encoding.PEM) for each in certificates if each is not None)
+    return b"".join(cert.public_bytes(serialization.Encoding.PEM) for cert in certificates if cert is not None)
 
 
 def _ca(
     name: x509.Name, key: ec.EllipticCurvePrivateKey, signer: ec.EllipticCurvePrivateKey, now: float
 ) -> x509.Certificate:
+    """Build a non-expiring CA certificate for ``key``, signed by ``signer``."""
     return certificate(name, name, key.public_key(), signer, _begin(now), _NEVER)
 
 
 def _begin(now: float) -> datetime:
+    """Return the start of a certificate's validity, backdated to allow for clock skew."""
     return datetime.fromtimestamp(now, UTC) - SKEW
 
 
 def _context(side: int) -> ssl.SSLContext:
+    """Create a TLS 1.3 context that requires a peer certificate."""
     context = ssl.SSLContext(side)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False  # peers are identified by their certificates, not by their addresses

@@ -42,10 +42,10 @@ from .store import ClusterStore
 _log = logging.getLogger(__name__)
 
 _TICK_SECONDS = 1.0
-_PATIENCE = 10  # ticks: when a cluster starts, its nodes need a moment to find each other
+_PATIENCE = 10  # when a cluster starts, its nodes need a moment to find each other
 _CONNECT_SECONDS = 5.0
 _HELLO_SECONDS = 1.0
-_LONGEST_ANSWER = 4096  # bytes
+_LONGEST_ANSWER = 4096
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
@@ -70,25 +70,28 @@ class Cluster(Listener):
         self.peer_unseal: PeerUnseal | None = None
         self.measures: Measures
         self.answer: Handle
-        """Answers the requests that other nodes forward. Must be set before the node is unsealed."""
+        """The handler for requests that other nodes forward. Must be set before the node is unsealed."""
         self.address = ""
         """``host:port`` at which other nodes reach this one."""
         self.active_since = 0.0
-        """When this node became the leader, in seconds since the epoch. 0 if it does not lead."""
+        """The Unix time at which this node became the leader, or 0 if it is not the leader."""
         self.moved = asyncio.Event()
         """Set whenever other nodes have changed the state."""
         self._barrier: Barrier | None = None
-        self._alone = 0  # for how many ticks there have been too few voters
-        self._renewing = asyncio.Lock()  # so that the newest authority's certificate stays in use
-        self._heard: dict[str, tuple[int, Description]] = {}  # by node: its last answer, and the term of that
+        self._alone = 0  # consecutive ticks without a quorum of reachable voters
+        self._renewing = asyncio.Lock()  # so that the certificate from the newest CA stays in use
+        # by node: the term of its last response, and that response
+        self._heard: dict[str, tuple[int, Description]] = {}
         self._tasks = tasks.Group()
         self.engine.subscribe(self)
 
     # Forwarding requests to the leader
 
     def forwarding(self, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
-        """Set the protocol factory for connections on which other members forward requests to this node. ``member``
-        identifies the sender by the transport. Call this once, before the node is unsealed."""
+        """Set the protocol factory for connections on which other members forward requests to this node.
+
+        ``find_member`` identifies the sender from the transport. Call this once, before the node is unsealed.
+        """
         self.port.protocols[FORWARD] = protocol
 
     def member(self, transport: asyncio.BaseTransport) -> Server | None:
@@ -102,8 +105,8 @@ class Cluster(Listener):
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Connect to the leader to forward requests. Returns transport and protocol, like ``loop.create_connection``.
 
-        The other end is certainly the last known leader. If it has lost the leadership, it will say so itself.
-        Raises NotLeader if no leader is known or it cannot be reached. Nothing was sent then.
+        The peer is verified to be the last known leader. If it has lost leadership since, it reports that itself.
+        Raises NotLeader if no leader is known or it cannot be reached. Nothing has been sent in that case.
         """
         leader = self.engine.leader
         if leader is None or leader.id == self.node or not leader.address:
@@ -115,24 +118,27 @@ class Cluster(Listener):
             raise NotLeader(leader) from None
 
     async def connect(self, server: Server, name: str, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
-        """Connect to a member. ``name`` is the ALPN name of the protocol. Raises OSError."""
+        """Connect to a member with mutual TLS and verify its node ID. ``name`` is the ALPN protocol name. Raises
+        OSError.
+        """
         if self.tls.credentials is None:
             raise ConnectionError("this node has no certificate: it is sealed")
         host, port = split_address(server.address)
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(_CONNECT_SECONDS):
-            transport, made = await loop.create_connection(
+            transport, instance = await loop.create_connection(
                 protocol, host, port, ssl=self.tls.client(name), server_hostname=host
             )
         set_tcp_user_timeout(transport)
         if node_id_of(transport.get_extra_info("peercert")) != server.id:
             transport.abort()
             raise ConnectionError(f"another node than {server.id} answers at {server.address}")
-        return transport, made
+        return transport, instance
 
     # Other members
 
     def about(self) -> Description:
+        """Return this node's addresses, version and leadership status, as sent to other members."""
         return Description(
             id=self.node,
             hostname=socket.gethostname(),
@@ -143,64 +149,74 @@ class Cluster(Listener):
         )
 
     def _introduce(self, transport: asyncio.Transport) -> None:
+        """Respond to a ``HELLO`` connection with this node's info, and close it."""
         transport.write(to_stored(self.about()))
         transport.close()
 
     def missing(self) -> tuple[Server, ...]:
-        """The voters that this node does not reach, if there can be no leader without them."""
+        """Return the unreachable voters if there is no quorum without them, and otherwise an empty tuple."""
         status = self.engine.status
-        voters, there = status.configuration.voters, {self.node, *status.connected}
-        missing = tuple(server for server in voters if server.id not in there)
+        voters, reachable = status.configuration.voters, {self.node, *status.connected}
+        missing = tuple(server for server in voters if server.id not in reachable)
         return missing if 2 * len(missing) >= len(voters) else ()
 
     async def ask(self, server: Server, *, again: bool = True) -> Description | None:
-        """Ask a member for its description. ``again``: even if it has already answered since the last election."""
+        """Return a member's node info, or None if it cannot be fetched.
+
+        Without ``refresh``, a response from the current term is reused.
+        """
         if server.id == self.node:
             return self.about()
-        term, known = self._heard.get(server.id, (-1, None))
-        if known is not None and not again and term == self.engine.status.term:
-            return known
+        term, cached = self._heard.get(server.id, (-1, None))
+        if cached is not None and not again and term == self.engine.status.term:
+            return cached
         try:
-            told = from_stored(Description, await self.hear(server, HELLO, _HELLO_SECONDS))
+            info = from_stored(Description, await self.hear(server, HELLO, _HELLO_SECONDS))
         except (OSError, ValueError, TypeError, StoredByNewer):
             return None
-        self._heard[server.id] = self.engine.status.term, told
-        return told
+        self._heard[server.id] = self.engine.status.term, info
+        return info
 
     async def hear(self, server: Server, name: str, seconds: float) -> Any:
-        """The JSON with which a member answers connections with protocol ``name``. Raises OSError, ValueError."""
+        """Connect to a member with the ALPN protocol ``name`` and return the JSON that it sends within ``seconds``.
+
+        Raises OSError if the connection fails, and ValueError if the response is invalid or too long.
+        """
         reader = asyncio.StreamReader()
         async with asyncio.timeout(seconds):
             connection, _ = await self.connect(server, name, partial(asyncio.StreamReaderProtocol, reader))
             try:
                 await reader.readexactly(_LONGEST_ANSWER)
                 raise ValueError("the answer is too long")
-            except asyncio.IncompleteReadError as whole:
-                return orjson.loads(whole.partial)
+            except asyncio.IncompleteReadError as eof:
+                return orjson.loads(eof.partial)
             finally:
                 connection.abort()
 
     def check_leading(self) -> None:
+        """Raise NotLeader unless this node is the leader."""
         if not self.engine.is_leader:
             raise NotLeader(self.engine.leader)
 
     async def remove(self, node: str) -> None:
-        """Remove a node from the cluster, if it is a member. Only on the leader, which cannot remove itself. Raises
-        MembershipRefused."""
+        """Remove a node from the cluster if it is a member. Call this on the leader, which cannot remove itself. Raises
+        MembershipRefused.
+        """
         await self.engine.remove(node)
         await self.write({NODES + node: None})
         self._heard.pop(node, None)
 
     async def promote(self, node: str) -> None:
-        """Make a non-voter a voter. Only on the leader. Raises MembershipRefused."""
+        """Promote a non-voter to voter. Call this on the leader. Raises MembershipRefused."""
         await self.engine.promote(node)
         await self._keep_from_voting(node, False)
 
     async def demote(self, node: str) -> None:
-        """Make a voter a non-voter that autopilot does not promote. Only on the leader, which cannot demote itself.
-        Raises MembershipRefused."""
+        """Demote a voter to a non-voter that autopilot does not promote. Call this on the leader, which cannot demote
+        itself. Raises MembershipRefused.
+        """
         before = await self.read(NODES + node)
-        # Autopilot must know first. Otherwise it would promote the node again immediately.
+        # Store the flag first. Otherwise autopilot would promote the node again immediately.
         await self._keep_from_voting(node, True)
         try:
             await self.engine.demote(node)
@@ -209,62 +225,70 @@ class Cluster(Listener):
             raise
 
     async def _keep_from_voting(self, node: str, non_voter: bool) -> None:
+        """Store whether autopilot must keep the node a non-voter."""
         await self.write({NODES + node: replace(await self.record(node), non_voter=non_voter).dump()})
 
     async def step_down(self) -> None:
-        """Hand over the leadership, if this node leads and there are other voters. Raises MembershipRefused."""
+        """Transfer leadership if this node is the leader and there are other voters. Raises MembershipRefused."""
         if self.engine.is_leader and len(self.engine.status.configuration.voters) > 1:
             await self.engine.transfer_leadership()
 
     # Stored data
 
     async def read(self, key: str) -> bytes | None:
-        """Read one of the cluster's own entries. Raises Sealed."""
+        """Read and decrypt one of the cluster's own storage entries. Raises Sealed."""
         raw = await self.store.get(key)
         return None if raw is None else self._open_barrier().decrypt(key, raw)
 
     async def record(self, node: str) -> MemberRecord:
-        """Return what is stored about a member. Raises Sealed."""
+        """Return the stored record of a member, or the defaults if it has none. Raises Sealed."""
         raw = await self.read(NODES + node)
         return MemberRecord() if raw is None else MemberRecord.load(raw)
 
     async def write(self, entries: Mapping[str, bytes | None]) -> None:
-        """Store entries in one commit. Only on the leader."""
+        """Encrypt and store entries in one commit, where None deletes an entry. Call this on the leader."""
         barrier = self._open_barrier()
         await self.store.commit(
             {key: None if value is None else barrier.encrypt(key, value) for key, value in entries.items()}
         )
 
     async def issue(
-        self, node: str, key: ec.EllipticCurvePublicKey, life: float = LIFE, admission: str = ""
+        self, node: str, key: ec.EllipticCurvePublicKey, ttl: float = LIFE, admission: str = ""
     ) -> tuple[bytes, bytes]:
-        """Issue a certificate for a node, valid for ``life`` seconds. Returns it and the authority's certificate, both
-        PEM. ``admission``: see ``MemberRecord``. Raises Sealed."""
-        authority = self.rotation.authority
-        return await asyncio.to_thread(authority.issue, node, key, self.clock.time(), life, admission), authority.pem
+        """Issue a node certificate that is valid for ``ttl`` seconds, and return it with the CA certificates, both as
+        PEM.
+
+        For ``admission``, see ``MemberRecord``. Raises Sealed.
+        """
+        ca = self.rotation.authority
+        return await asyncio.to_thread(ca.issue, node, key, self.clock.time(), ttl, admission), ca.pem
 
     @property
     def root_key(self) -> bytes:
-        """Raises Sealed."""
+        """The barrier's root key. Raises Sealed."""
         return self._open_barrier().keyring.root_key
 
     def _open_barrier(self) -> Barrier:
+        """Return the barrier. Raises Sealed if the node is sealed."""
         if self._barrier is None:
             raise Sealed
         return self._barrier
 
-    # Start and end of the process
+    # Process startup and shutdown
 
-    def attach(self, seal: SealCore, metrics: Metrics, record: Callable[[str], Awaitable[None]]) -> None:
-        """Connect the cluster to the rest of the server. Call this first. ``record``: see ``PeerUnseal``."""
+    def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
+        """Connect the cluster to the rest of the server. Call this first. For ``audit_unseal``, see ``PeerUnseal``."""
         self.measures = Measures(metrics, self.engine)
         metrics.gauges("autopilot", self.autopilot.measure)
         self.admission = Admission(self, seal)
         self.joining = Joining(self, seal)
-        self.peer_unseal = PeerUnseal(self, seal, record) if self.config.opens_peers else None
+        self.peer_unseal = PeerUnseal(self, seal, audit_unseal) if self.config.opens_peers else None
 
     async def begin(self) -> None:
-        """Start to look for a cluster, if the configuration names any and this node is not a member yet."""
+        """Start joining a cluster if ``retry_join`` is configured and this node is not a member yet.
+
+        Also delete the peer unseal credentials if peer unseal is not configured.
+        """
         settings = self.store.settings
         if self.peer_unseal is None:
             await asyncio.to_thread(forget, settings.path)
@@ -273,34 +297,41 @@ class Cluster(Listener):
 
     def bind(self) -> None:
         """Bind the configured cluster addresses. Raises ConfigError."""
-        number = 0
+        port = 0
         for listener in self.config.listeners:
             if listener.type != "tcp" or self.config.disable_clustering:
                 continue
             address = cluster_address(listener)
             try:
-                number = self.port.bind(*split_address(address))
+                port = self.port.bind(*split_address(address))
             except OSError as error:
-                where = f"{listener.origin}: " if listener.origin else ""
-                raise ConfigError(f"{where}cluster_address: cannot listen on {address}: {error.strerror}") from None
-        self.address = self._advertised(number or 8201)
+                prefix = f"{listener.origin}: " if listener.origin else ""
+                raise ConfigError(f"{prefix}cluster_address: cannot listen on {address}: {error.strerror}") from None
+        self.address = self._advertised(port or 8201)
 
-    def _advertised(self, number: int) -> str:
-        given = self.config.cluster_addr
-        if given:
-            parts = urlsplit(given if "://" in given else f"https://{given}")
-            return join_address(parts.hostname or "", parts.port or number)
-        return join_address(urlsplit(self.config.api_addr).hostname or "127.0.0.1", number)
+    def _advertised(self, default_port: int) -> str:
+        """Return the ``host:port`` to advertise to other nodes, from ``cluster_addr`` or else the host of
+        ``api_addr``.
+        """
+        configured = self.config.cluster_addr
+        if configured:
+            parts = urlsplit(configured if "://" in configured else f"https://{configured}")
+            return join_address(parts.hostname or "", parts.port or default_port)
+        return join_address(urlsplit(self.config.api_addr).hostname or "127.0.0.1", default_port)
 
     async def bootstrap(self) -> None:
-        """Make this node a cluster of one, unless it is already a member of a cluster. Raises InvalidRequest."""
+        """Bootstrap a single-node cluster, unless this node is already a member of one. Raises InvalidRequest if a join
+        is in progress.
+        """
         if self.joining.admitted:
             raise InvalidRequest("this node has joined a cluster, whose state is on its way: unseal it then")
         await self.joining.close()
         await self.store.bootstrap(self.address)
 
     async def close(self) -> None:
-        """Stop at the end of the process. Close the store first, which needs the cluster's connections for that."""
+        """Stop the background tasks and close the cluster port. Close the store first, because it needs the cluster's
+        connections to shut down.
+        """
         await self.joining.close()
         if self.peer_unseal is not None:
             await self.peer_unseal.close()
@@ -310,7 +341,9 @@ class Cluster(Listener):
     # Unsealing and sealing
 
     async def unsealed(self, barrier: Barrier) -> None:
-        """Start to take part in the cluster. Raises StoreError, and Unavailable if this node was removed."""
+        """Start participating in the cluster after the node is unsealed. Raises StoreError, or Unavailable if this node
+        was removed.
+        """
         status = self.engine.status
         if status.removed:
             raise Unavailable(status.failure)
@@ -321,7 +354,9 @@ class Cluster(Listener):
         self._tasks.begin(self._tend())
 
     async def sealing(self) -> None:
-        """Hand over the leadership and disconnect, since a sealed node has no keys and thus no certificate."""
+        """Transfer leadership and disconnect before the node is sealed, because a sealed node has no keys and thus no
+        certificate.
+        """
         await tasks.end(*self._tasks)
         with contextlib.suppress(CaveauError):
             await self.step_down()
@@ -331,31 +366,39 @@ class Cluster(Listener):
         self._barrier = None
 
     async def open(self) -> None:
-        """Start to communicate with other nodes, with the current credentials."""
+        """Start accepting cluster connections and exchanging Raft messages, with the current credentials."""
         self.port.serve()
         await self.store.gate.unlock()
 
     async def use(self, credentials: Credentials) -> None:
+        """Use ``credentials`` for all new connections between nodes."""
         await self.tls.use(credentials)
         self.store.transport.set_contexts(self.tls.client(ALPN), self.tls.server)
         self.port.use(self.tls.server)
 
     async def renew(self) -> None:
+        """Issue a new certificate for this node and start using it. Also rewrite the peer unseal credentials, if
+        enabled.
+        """
         async with self._renewing:
             await self.use(await asyncio.to_thread(self.rotation.authority.credentials, self.node, self.clock.time()))
             if self.peer_unseal is not None:
                 await self.peer_unseal.keep()
 
     def renewal_due(self) -> bool:
+        """Return whether this node's certificate or its peer unseal credentials must be reissued."""
         credentials = self.tls.credentials
         if credentials is None:
             return False
         outdated = self.peer_unseal is not None and self.peer_unseal.outdated
-        # Other nodes do not accept a certificate that begins later. This node's clock was ahead when it was issued.
+        # Other nodes reject a certificate that is not yet valid, which happens if this node's clock was ahead when it
+        # was issued.
         return outdated or not credentials.begins <= self.clock.time() < credentials.ends - RENEWED
 
     def _tell_missing(self) -> None:
-        """Say what the cluster lacks, once: without a leader, this node can tell nobody who the members are."""
+        """Log the unreachable voters once if quorum has been lost for a while. Without a leader, the API cannot list
+        the members.
+        """
         missing = self.missing()
         self._alone = self._alone + 1 if missing else 0
         if self._alone == _PATIENCE:
@@ -366,18 +409,22 @@ class Cluster(Listener):
             )
 
     async def tend(self) -> None:
+        """Run one round of maintenance: renew this node's certificate and, on the leader, rotate the CA, update its
+        address, run autopilot and collect metrics.
+        """
         self._tell_missing()
         if await self.rotation.take_up() or self.renewal_due():
             await self.renew()
         if self.engine.is_leader:
             await self.rotation.tend()
-            itself = self.engine.status.configuration.find(self.node)
-            if itself is not None and self.address and itself.address != self.address:
+            member = self.engine.status.configuration.find(self.node)
+            if member is not None and self.address and member.address != self.address:
                 await self.engine.add(Server(self.node, self.address))
             await self.autopilot.tick()
             self.measures.collect()
 
     async def _tend(self) -> None:
+        """Run maintenance every second until cancelled, and log failures."""
         while True:
             await asyncio.sleep(_TICK_SECONDS)
             try:

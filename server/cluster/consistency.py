@@ -1,4 +1,4 @@
-"""Ensures that answers are as recent as the client requires or, by default, as recent as those of any other node."""
+"""Read consistency: responses are linearizable by default, or as recent as the index that the client requires."""
 
 from __future__ import annotations
 
@@ -11,19 +11,21 @@ from ..http.replication_state import INCONSISTENT, INDEX, Index
 
 _WAIT_SECONDS = 1.0
 _LATE_SECONDS = 0.1
-"""Time after which the active node answers a read instead of a node that has not applied the latest writes."""
+"""A standby that has not applied the latest writes within this time forwards the read to the active node."""
 
 
 class Consistency:
-    """The check that this node's state is recent enough to answer a request."""
+    """Checks that this node's state is recent enough to serve a request."""
 
     def __init__(self, engine: Driver) -> None:
         self._engine = engine
-        self._asked: asyncio.Task[bool] | None = None  # for the requests of this event loop iteration
+        self._asked: asyncio.Task[bool] | None = None  # shared by the requests of this event loop iteration
 
     async def current(self) -> bool:
-        """Wait until this node has applied everything that any node had acknowledged before the call. Returns False if
-        that takes too long. Raises NoActiveNode if there is none, and Unavailable.
+        """Wait until this node has applied every write that was acknowledged before the call (Raft ReadIndex).
+
+        Returns False if that takes too long. Raises NoActiveNode if there is no leader, and Unavailable if it cannot be
+        reached.
 
         Requests in the same event loop iteration share one query to the leader. Later requests need a new query, since
         their clients may have seen newer writes acknowledged.
@@ -35,6 +37,7 @@ class Consistency:
         return await asyncio.shield(self._asked)
 
     async def _look(self) -> bool:
+        """Fetch the read index from the leader and wait briefly until it is applied. Returns False on timeout."""
         self._asked = None
         try:
             index = await self._engine.fetch_read_index()
@@ -48,18 +51,22 @@ class Consistency:
             raise Unavailable("the active node of the cluster cannot be reached; try again") from None
 
     async def satisfied(self, headers: Mapping[str, str], cluster: str) -> bool:
-        """Wait until this node has the state that a request requires. Returns False if the active node must answer.
-        Raises PreconditionFailed if the state does not arrive in time, and Unavailable."""
-        wanted = Index.parse(text) if (text := headers.get(INDEX)) else None
-        if wanted is None or wanted.cluster not in ("", cluster):
+        """Wait until this node has the state that the request's consistency headers require, or by default the latest
+        state.
+
+        Returns False if the request must be forwarded to the active node. Raises PreconditionFailed if the required
+        index is not applied in time, and Unavailable if the leader cannot be reached.
+        """
+        required = Index.parse(text) if (text := headers.get(INDEX)) else None
+        if required is None or required.cluster not in ("", cluster):
             return await self.current()
-        if wanted.value <= self._engine.last_applied:
+        if required.value <= self._engine.last_applied:
             return True
         if headers.get(INCONSISTENT) == "forward-active-node":
             return False
         try:
             async with asyncio.timeout(_WAIT_SECONDS):
-                await self._engine.wait_until_applied(wanted.value)
+                await self._engine.wait_until_applied(required.value)
         except TimeoutError:
             raise PreconditionFailed("required index state not present") from None
         return True

@@ -1,8 +1,8 @@
-"""Updates the memory of a standby after other nodes have written.
+"""Keeps a standby's in-memory state up to date with the writes of other nodes.
 
-Data that is read through the store stays current, because the store's cache is told which keys changed. Settings and
-objects built from stored data, such as the mount table, are reloaded when one of their keys changes. Requests wait for
-that.
+Data that is read through the store stays current, because the changed keys are invalidated in the store's cache.
+Settings and objects built from stored data, such as the mount table, are reloaded when one of their keys changes.
+Requests wait for that reload.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ..seal.unseal import SealCore
 
 _log = logging.getLogger(__name__)
-_PATIENCE = 5.0  # seconds that a request waits
+_PATIENCE = 5.0  # how long a request waits for a reload
 _AGAIN_SECONDS = 1.0
 _ALL = "*"
 _Load = Callable[["Namespaces"], Awaitable[None]]
@@ -41,12 +41,13 @@ class _Server(Protocol):
 
 
 class Following:
-    """The updater of a node: it tells the stores which keys changed, and reloads the objects built from them."""
+    """Invalidates changed keys in a standby's store caches, and reloads the objects that are built from them."""
 
     def __init__(self, server: _Server, seal: SealCore, audit: Broker) -> None:
         self._server, self._seal = server, seal
-        # How objects are reloaded, by the places of the entries from which they are built. Later ones can need earlier
-        # ones. Settings are not among them: see ``Setting``. Mounts are reloaded for each namespace.
+        # Reload functions, keyed by the storage locations that their objects are built from. The order matters, because
+        # later ones can depend on earlier ones. Settings reload themselves (see ``Setting``), and mounts are reloaded
+        # per namespace.
         self._loaders: Mapping[tuple[str, ...], _Load] = {
             (KEYRING, ROOT): lambda namespaces: namespaces.barrier.reload(),
             (place_of(NAMESPACES),): lambda namespaces: namespaces.follow(),
@@ -56,9 +57,9 @@ class Following:
         self._stores: WeakSet[Store] = WeakSet()
         self._places = {place for places in self._loaders for place in places}
         self._places |= {place for setting in server.settings for place in setting.places}
-        self._due: set[str] = set()  # places, ids of namespaces whose mounts have changed, or _ALL
+        self._due: set[str] = set()  # storage locations, IDs of namespaces whose mounts have changed, or _ALL
         self._task: asyncio.Task[None] | None = None
-        self.outdated = False  # whether something was stored that only newer nodes can load
+        self.outdated = False  # whether a newer version stored data that this node cannot load
 
     def tell(self, store: Store) -> None:
         """Keep the cache of ``store`` up to date from now on. Call this just before everything is loaded from it."""
@@ -67,12 +68,16 @@ class Following:
         self._stores.add(store)
 
     def lost(self) -> None:
-        """Refuse further commits to all current stores, even those still being loaded: this node no longer leads."""
+        """Make all tracked stores reject further commits, even those still being loaded, because this node is no longer
+        the leader.
+        """
         for store in self._stores:
             store.close(NotActive)
 
     def changed(self, keys: Collection[str] | None) -> None:
-        """Handle a change of ``keys`` by other nodes (None: any key may have changed)."""
+        """Invalidate ``keys``, which other nodes have changed, and schedule the necessary reloads. None means that any
+        key may have changed.
+        """
         for store in self._stores:
             store.invalidate(keys)
         parts = {_ALL} if keys is None else set(filter(None, map(self._part_of, keys)))
@@ -86,13 +91,14 @@ class Following:
         return self._task is not None or self.outdated
 
     async def settled(self) -> None:
-        """Wait until all changes received before the call are loaded. Raises Unavailable if that takes too long."""
+        """Wait until all changes received before the call are loaded. Raises Unavailable on timeout."""
         if (task := self._task) is not None:
             await asyncio.wait({task}, timeout=_PATIENCE)
             if not task.done():
                 raise Unavailable("this node is catching up with the cluster; try again")
 
     async def _take_up(self) -> None:
+        """Reload pending changes under the seal's lock until none is left, retrying after errors."""
         try:
             while self._due:
                 async with self._seal.lock:
@@ -109,10 +115,11 @@ class Following:
                     except StoredByNewer as error:
                         _log.error("the active node answers the requests to this one: %s", error)
                         self.outdated = True
-                        self._due |= parts  # until one of them changes
+                        self._due |= parts  # retried with the next change
                         return
                     except Exception as error:
-                        trace = not isinstance(error, StoreError)  # StoreError: e.g. in a worker whose server stops
+                        # a StoreError is expected, e.g. in a worker whose server is stopping
+                        trace = not isinstance(error, StoreError)
                         _log.error(
                             "changes by other nodes could not be applied; it will be tried again: %s",
                             error,
@@ -124,6 +131,7 @@ class Following:
             self._task = None
 
     async def _read(self, parts: set[str]) -> None:
+        """Reload the objects, settings and mount tables named by ``parts`` (see ``_reload_target``)."""
         server, namespaces = self._server, self._server.namespaces
         assert namespaces is not None
         if _ALL in parts:
@@ -139,7 +147,9 @@ class Following:
             await namespaces.follow_mounts(namespace)
 
     def _part_of(self, key: str) -> str:
-        """Return what must be reloaded when ``key`` changes. Empty for nearly all keys."""
+        """Return what must be reloaded when ``key`` changes: a storage location, a namespace ID, or "" for nearly all
+        keys.
+        """
         if key.startswith("core/"):
             place = place_of(key)
             return place if place in self._places else ""

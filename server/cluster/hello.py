@@ -1,4 +1,4 @@
-"""Questions between nodes. Connecting is the whole question: the answer is JSON, and then the connection is closed."""
+"""One-shot queries between nodes. The connection itself is the request: the peer responds with JSON and closes it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from ...framework.records import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Description:
-    """``active_since``: when the node became the leader, in seconds since the epoch; 0 if it does not lead."""
+    """What a node reports about itself. ``active_since`` is the Unix time at which it became the leader, or 0 if it is
+    not.
+    """
 
     id: str
     hostname: str
@@ -22,7 +24,7 @@ class Description:
 
 
 class Answering(asyncio.Protocol):
-    """The node that is asked. ``answer`` gets the connection, and closes it or gives it another protocol."""
+    """A protocol that passes each new connection to ``callback``, which must close it or set another protocol."""
 
     def __init__(self, answer: Callable[[asyncio.Transport], None]) -> None:
         self._answer = answer

@@ -1,4 +1,4 @@
-"""How a new node finds a cluster and becomes a member of it."""
+"""The joining node's side of the join protocol: finding a cluster and becoming a member."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from .settings import JoinTarget
 
 _log = logging.getLogger(__name__)
 
-_AGAIN = 2.0  # seconds between attempts
+_AGAIN = 2.0
 _MAX_RESPONSE_BYTES = 64 << 10
 _REQUEST_SECONDS = 15.0
 
@@ -47,11 +47,13 @@ _Opening = Callable[[SealCore], Awaitable[object]]
 
 
 class Refused(StoreError):
-    status = 400  # the cluster does not admit this node; the message says what to do
+    """The cluster rejected this node. The message says what to do."""
+
+    status = 400
 
 
 class Joining:
-    """The attempts of this node to join a cluster."""
+    """Joins this node to a cluster, once or with retries."""
 
     def __init__(self, cluster: LocalNode, seal: SealCore) -> None:
         self._cluster, self._seal = cluster, seal
@@ -60,55 +62,63 @@ class Joining:
 
     @property
     def member(self) -> bool:
+        """Whether this node has been admitted to a cluster or already has a Raft configuration."""
         return self.admitted or bool(self._cluster.engine.status.configuration.servers)
 
     def begin(self, *targets: JoinTarget, non_voter: bool) -> None:
-        """Try the targets in turn in the background, until one admits this node or it is initialized."""
+        """Retry the targets in the background until one admits this node or it is initialized."""
         self._tasks.begin(self._keep_trying(targets, non_voter))
 
     async def join(self, *targets: JoinTarget, non_voter: bool) -> None:
-        """Join a cluster, or prepare to join when key shares are given. Raises CaveauError that says why it failed."""
+        """Join a cluster. With a Shamir seal, only prepare to join once the key shares are submitted. Raises
+        CaveauError with the reason if it fails.
+        """
         if not self.member:
             await self._attempt(targets, partial(self._join, targets, non_voter))
 
     async def _attempt(
-        self, targets: Sequence[JoinTarget], what: Callable[[Leader, JoinTarget], Awaitable[None]]
+        self, targets: Sequence[JoinTarget], attempt: Callable[[Leader, JoinTarget], Awaitable[None]]
     ) -> None:
-        """Call ``what`` for each node until it succeeds. Raises WrongShares at once, or the CaveauError that says most:
-        why the cluster refuses this node, and not that another one, or this one itself, is in no cluster."""
-        problem: CaveauError | None = None
+        """Call ``attempt`` for each node of the targets until it succeeds.
+
+        Raises WrongShares immediately. If all nodes fail, raises the most informative error: a rejection by the cluster
+        takes precedence over errors such as a target that is not in any cluster, which may be this node itself.
+        """
+        best_error: CaveauError | None = None
         for target in targets:
             try:
-                places = await _leaders(target)
+                clients = await _leaders(target)
             except StoreError as error:
-                problem = problem or error
+                best_error = best_error or error
                 continue
-            for where in places:
+            for client in clients:
                 try:
-                    await what(where, target)
+                    await attempt(client, target)
                     return
                 except WrongShares:
                     raise
                 except CaveauError as error:
-                    if problem is None or problem.status != Refused.status:
-                        problem = error
-        raise problem or StoreError("no address of the cluster is known")
+                    if best_error is None or best_error.status != Refused.status:
+                        best_error = error
+        raise best_error or StoreError("no address of the cluster is known")
 
     async def close(self) -> None:
         await tasks.end(*self._tasks)
 
-    async def _answer(self, where: Leader, secret: bytes, non_voter: bool, token: str = "") -> None:
-        """Prove that this node knows ``secret``, and use the certificate that the cluster then issues."""
+    async def _answer(self, client: Leader, secret: bytes, non_voter: bool, token: str = "") -> None:
+        """Send the join request that proves knowledge of ``secret``, verify the cluster's proof, and start using the
+        issued certificate.
+        """
         cluster = self._cluster
         key = new_key()
         form = serialization.PublicFormat.SubjectPublicKeyInfo
         public = proof.encode(key.public_key().public_bytes(serialization.Encoding.DER, form))
         unproven = Answer(cluster.node, cluster.address, non_voter, public, "", token)
         body = stored_fields(unproven) | {"answer": proof.prove(secret, "node", *unproven.claims)}
-        told = await where.call("bootstrap/answer", body)
-        certificate, authority = str(told.get("certificate")), str(told.get("authority"))
-        proof.check(str(told.get("proof")), secret, "cluster", cluster.node, certificate, authority)
-        credentials = Credentials.of(key, certificate.encode(), authority.encode())
+        response = await client.call("bootstrap/answer", body)
+        certificate, ca_pem = str(response.get("certificate")), str(response.get("authority"))
+        proof.check(str(response.get("proof")), secret, "cluster", cluster.node, certificate, ca_pem)
+        credentials = Credentials.of(key, certificate.encode(), ca_pem.encode())
         issued, now = credentials.begins + SKEW.total_seconds(), cluster.clock.time()
         if abs(issued - now) > SKEW.total_seconds():
             _log.error(
@@ -120,73 +130,87 @@ class Joining:
         await cluster.use(credentials)
         await cluster.open()
         self.admitted = True
-        _log.info("node %s is a member of the cluster at %s; its state is on its way", cluster.node, where.url)
+        _log.info("node %s is a member of the cluster at %s; its state is on its way", cluster.node, client.url)
 
-    def then(self, opening: _Opening) -> None:
-        """Call ``opening``, which unseals the server, when the cluster's data has arrived."""
-        self._tasks.begin(self._open(opening))
+    def then(self, unsealer: _Opening) -> None:
+        """Start a background task that calls ``unsealer`` to unseal the server once the cluster's data has been
+        replicated.
+        """
+        self._tasks.begin(self._open(unsealer))
 
-    async def _open(self, opening: _Opening) -> None:
-        moved = self._cluster.moved
-        moved.clear()
+    async def _open(self, unsealer: _Opening) -> None:
+        """Wait until the keyring has been replicated, then call ``unsealer``, with retries."""
+        state_changed = self._cluster.moved
+        state_changed.clear()
         while await self._cluster.store.get(KEYRING) is None:
-            await moved.wait()
-            moved.clear()
+            await state_changed.wait()
+            state_changed.clear()
         self._seal.invitation = None
 
         async def unseal() -> None:
             try:
-                await opening(self._seal)
+                await unsealer(self._seal)
             except InvalidRequest as error:
                 _log.error("the server has joined a cluster and stays sealed: %s", error)
 
-        # Some data may not have arrived yet, or the seal cannot be reached
+        # Retry, because some data may not have arrived yet or the seal may be unreachable.
         await tasks.until_done(unseal, "the server has joined a cluster, but could not be unsealed yet", _AGAIN)
 
-    async def _challenge(self, where: Leader) -> tuple[bytes, Mapping[str, Any]]:
-        told = await where.call("bootstrap/challenge", {"server_id": self._cluster.node})
-        return decode(str(told.get("challenge")), "the challenge is not base64"), told.get("seal_config") or {}
+    async def _challenge(self, client: Leader) -> tuple[bytes, Mapping[str, Any]]:
+        """Request a challenge, and return its ciphertext and the cluster's seal configuration."""
+        response = await client.call("bootstrap/challenge", {"server_id": self._cluster.node})
+        return decode(str(response.get("challenge")), "the challenge is not base64"), response.get("seal_config") or {}
 
-    async def _join(self, targets: Sequence[JoinTarget], non_voter: bool, where: Leader, target: JoinTarget) -> None:
+    async def _join(self, targets: Sequence[JoinTarget], non_voter: bool, client: Leader, target: JoinTarget) -> None:
+        """Join through one node with the join token or the auto-unseal key. With a Shamir seal, set up the collection
+        of key shares instead.
+        """
         seal = self._seal
         if target.join_token:
             name, secret = proof.read_token(target.join_token)
-            await self._answer(where, secret, non_voter, name)
+            await self._answer(client, secret, non_voter, name)
             self.then(lambda seal: seal.auto_unseal())
             return
-        challenge, config = await self._challenge(where)
+        challenge, config = await self._challenge(client)
         if (config.get("type") == ShamirSeal.type) != seal.by_shares:
             raise InvalidRequest(f"the cluster's seal is {config.get('type')}, and this node's {seal.mechanism.type}")
         if seal.by_shares:
             if not ShamirSeal.has_wrapped(challenge):
                 raise InvalidRequest(
-                    f"{where.url} is not Caveau, or a newer one. If it is Vault or OpenBao, remove it from retry_join, "
+                    f"{client.url} is not Caveau, or a newer one. If it is Vault or OpenBao, remove it from "
+                    "retry_join, "
                     "and take over its data as docs/moving.md shows"
                 )
             shares = ShareConfig(int(config["secret_shares"]), int(config["secret_threshold"]))
             seal.invitation = Invitation(shares, partial(self._accept, targets, non_voter))
             return
-        await self._answer(where, await seal.mechanism.unwrap(challenge), non_voter)
+        await self._answer(client, await seal.mechanism.unwrap(challenge), non_voter)
         self.then(lambda seal: seal.auto_unseal())
 
     async def _accept(self, targets: Sequence[JoinTarget], non_voter: bool, secret: bytes) -> None:
-        """Join the cluster with ``secret``, the key from the shares. The server is unsealed when the cluster's data has
-        arrived. Raises WrongShares, or CaveauError that says why joining failed; the shares can be given again."""
+        """Join the cluster with ``secret``, the key combined from the shares, and unseal once the cluster's data has
+        arrived.
 
-        async def show(where: Leader, target: JoinTarget) -> None:
-            # Get a new challenge: each is valid only once, for some minutes, and with the leader that issued it.
-            challenge, _ = await self._challenge(where)
+        Raises WrongShares, or CaveauError with the reason why joining failed. The shares can then be submitted again.
+        """
+
+        async def answer_challenge(client: Leader, target: JoinTarget) -> None:
+            # Get a new challenge, because each is valid only once, for a few minutes, and only on the leader that
+            # issued it.
+            challenge, _ = await self._challenge(client)
             try:
-                opened = await ShamirSeal(secret).unwrap(challenge)
+                plaintext = await ShamirSeal(secret).unwrap(challenge)
             except (WrongSealKey, InvalidRequest) as error:
                 raise WrongShares(f"unable to retrieve stored keys: {error}") from None
-            await self._answer(where, opened, non_voter)
+            await self._answer(client, plaintext, non_voter)
 
         if not self.admitted:
-            await self._attempt(targets, show)
+            await self._attempt(targets, answer_challenge)
             self.then(lambda seal: seal.open_with(secret))
 
     async def _keep_trying(self, targets: tuple[JoinTarget, ...], non_voter: bool) -> None:
+        """Retry joining until this node is a member or is waiting for key shares."""
+
         async def join() -> None:
             if self._seal.invitation is None:
                 await self.join(*targets, non_voter=non_voter)
@@ -197,7 +221,9 @@ class Joining:
 
 
 class Leader:
-    """The API of a node that may be the leader. ``name`` is that in its certificate, if the URL has another."""
+    """An API client for a node that may be the leader. ``name`` is the TLS server name, if it differs from the URL's
+    host.
+    """
 
     def __init__(self, url: str, target: JoinTarget, name: str = "") -> None:
         self.url = url.rstrip("/")
@@ -205,7 +231,9 @@ class Leader:
         self._name = target.leader_tls_servername or name
 
     async def call(self, path: str, body: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Send a request and return the data of the answer. Raises StoreError that names the node."""
+        """POST to a path under ``sys/storage/raft/`` and return the response data. Raises StoreError that names the
+        node.
+        """
         try:
             async with asyncio.timeout(_REQUEST_SECONDS):
                 tls = await asyncio.to_thread(_context, self._target) if self.url.startswith("https:") else None
@@ -218,17 +246,17 @@ class Leader:
             raise StoreError(f"{self.url}: {_reason(error.cause or error)}") from None
         except (OSError, ValueError) as error:
             raise StoreError(f"{self.url}: {_reason(error)}") from None
-        answer = object_in(response.body) or {}
+        payload = object_in(response.body) or {}
         if response.status != 200:
-            reasons = answer.get("errors") or [f"status {response.status}"]
-            kind = Refused if response.status == Refused.status else StoreError
-            raise kind(f"{self.url}: {'; '.join(map(str, reasons))}")
-        data = answer.get("data")
+            reasons = payload.get("errors") or [f"status {response.status}"]
+            error_type = Refused if response.status == Refused.status else StoreError
+            raise error_type(f"{self.url}: {'; '.join(map(str, reasons))}")
+        data = payload.get("data")
         return data if isinstance(data, dict) else {}
 
 
 def _reason(error: Exception) -> str:
-    """Why there is no answer, and what may be wrong with the address."""
+    """Describe a connection error, with a hint about what may be wrong with the address."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not accepted ({error.verify_message}): is leader_ca_cert its CA?"
     if isinstance(error, ssl.SSLError):
@@ -241,6 +269,7 @@ def _reason(error: Exception) -> str:
 
 
 def _context(target: JoinTarget) -> ssl.SSLContext:
+    """Create the TLS client context for a join target."""
     context = client_context(target.leader_ca_cert)
     if target.leader_client_cert:
         present(context, f"{target.leader_client_cert}\n{target.leader_client_key}\n".encode())
@@ -248,15 +277,15 @@ def _context(target: JoinTarget) -> ssl.SSLContext:
 
 
 async def _leaders(target: JoinTarget) -> list[Leader]:
-    """Return the nodes to ask: the one with the given address, or one for each address of a DNS name."""
+    """Return a client for the target's address, or one for each address of its DNS name."""
     if target.leader_api_addr:
         return [Leader(target.leader_api_addr, target)]
     loop = asyncio.get_running_loop()
     try:
-        found = await loop.getaddrinfo(target.auto_join, target.auto_join_port, type=socket.SOCK_STREAM)
+        addresses = await loop.getaddrinfo(target.auto_join, target.auto_join_port, type=socket.SOCK_STREAM)
     except OSError as error:
         raise StoreError(f"auto_join: {target.auto_join}: {error.strerror}") from None
-    hosts = dict.fromkeys(str(address[0]) for *_, address in found)
+    hosts = dict.fromkeys(str(address[0]) for *_, address in addresses)
     return [
         Leader(f"{target.auto_join_scheme}://{join_address(host, target.auto_join_port)}", target, target.auto_join)
         for host in hosts

@@ -1,8 +1,8 @@
-"""This node's role in the cluster, active or standby, and how it answers requests in each role.
+"""This node's role in a Raft cluster, active or standby, and how it handles requests in each role.
 
-The Raft log (``storage/raft``) decides which node leads. When an unsealed node becomes active or a standby, it discards
-what it has in memory, and loads the stored data again for its new role. Requests wait until that is done, except those
-about the node itself. A node that is no longer the leader cannot commit anything.
+Raft (``storage/raft``) elects the leader. When an unsealed node becomes active or a standby, it discards its in-memory
+state and reloads the stored data for its new role. Requests wait until that is done, except those about the node
+itself. A node that is no longer the leader cannot commit anything.
 """
 
 from __future__ import annotations
@@ -49,21 +49,21 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 _AGAIN_SECONDS = 1.0
-_PATIENCE = 5.0  # seconds that a request waits for a change of the role
-_PAUSE = 0.02  # seconds between two attempts to reach the active node
-_FINISH_SECONDS = 2.0  # for requests in progress, before another node leads
-_NOTICE_SECONDS = 2.0  # until all nodes have noticed that it does
+_PATIENCE = 5.0  # how long a request waits for a role change or a leader
+_PAUSE = 0.02  # between attempts to reach the active node
+_FINISH_SECONDS = 2.0  # for in-flight requests, before a leadership transfer
+_NOTICE_SECONDS = 2.0  # until all nodes have learned of a leadership transfer
 _REMOVE = "sys/storage/raft/remove-peer"
 _FORWARD, _NO_FORWARDING = "X-Vault-Forward", "X-Vault-No-Request-Forwarding"
 
 
 class _Way(Enum):
-    """What a node does with a request."""
+    """Where a request is handled."""
 
-    ITSELF = auto()  # answer it, whatever its role: the request is about this node, or no other one could answer
-    LEAD = auto()  # answer it as the active node
-    FOLLOW = auto()  # answer it as a standby
-    FORWARD = auto()  # let the active node answer
+    ITSELF = auto()  # here, in any role: the request is about this node, or no other node could handle it
+    LEAD = auto()  # here, as the active node
+    FOLLOW = auto()  # here, as a standby
+    FORWARD = auto()  # on the active node
 
 
 class _Server(LocalServer, Protocol):
@@ -78,7 +78,7 @@ class _Server(LocalServer, Protocol):
 
 
 class Leadership(Role):
-    """The role of this node. The Raft log calls the methods of its ``Listener`` interface when the leader changes."""
+    """The role of a Raft node. The Raft driver calls the ``Listener`` methods when the leader changes."""
 
     forwards = True
     _server: _Server
@@ -94,7 +94,9 @@ class Leadership(Role):
         setup_failures: Timing,
         standby_reads: bool,
     ) -> None:
-        """``setup_failures`` records the duration of each failed attempt to become the active node."""
+        """Subscribe to the Raft driver. ``setup_failures`` records the duration of each failed attempt to become
+        active.
+        """
         super().__init__(server)
         self._seal, self._audit, self._setup_failures = seal, audit, setup_failures
         self._engine = engine
@@ -105,18 +107,18 @@ class Leadership(Role):
         self._forwarder: RequestForwarder | None = None
         self.reads_here = standby_reads
         self.alone = False
-        self._lost = 0  # how often the log has reported that this node does not lead, or has failed
-        self._served = 0  # the value of _lost when the stored data was last loaded
+        self._lost = 0  # incremented whenever Raft reports that this node is a follower or has failed
+        self._served = 0  # the value of _epoch when the stored data was last loaded
         self._changing: asyncio.Task[None] | None = None
         self._leader: str | None = None
         self._leaving: asyncio.Task[None] | None = None
-        self._leading = 0  # how many requests this node is answering as the active one
+        self._leading = 0  # requests that this node is handling as the active node
         self._handover: asyncio.Future[None] | None = None
-        self._known = 0.0  # when all nodes know whom this one has made active, by the loop's clock
+        self._known = 0.0  # loop time by which all nodes know the target of the last leadership transfer
         engine.subscribe(self)
 
     def join(self, cluster: Cluster) -> None:
-        """Start to forward requests to the active node, and to accept those that other nodes forward."""
+        """Start forwarding requests to the active node, and accepting those that other nodes forward."""
         from .request_forwarder import RequestForwarder
 
         self._cluster, self._forwarder = cluster, RequestForwarder(cluster)
@@ -124,17 +126,20 @@ class Leadership(Role):
         self._forwarder.serve(cluster)
 
     async def step_down(self, asking: int = 0) -> None:
-        """Requests in progress are finished first, because they could not commit any more. New ones wait for the next
-        active node, so that clients notice nothing."""
+        """Transfer leadership after giving in-flight requests time to finish, because they could not commit afterwards.
+
+        New requests wait for the next active node, so that clients see no errors. ``waiting_requests`` is the number of
+        in-flight requests that are themselves waiting for this call.
+        """
         if self._handover is not None:
             await asyncio.wait({self._handover})
         if self._cluster is None or self.alone or not self.leads:
             return
         loop = asyncio.get_running_loop()
-        until = loop.time() + _FINISH_SECONDS
+        deadline = loop.time() + _FINISH_SECONDS
         self._handover = loop.create_future()
         try:
-            while self._leading > asking and loop.time() < until:  # noqa: ASYNC110 - an event would delay requests
+            while self._leading > asking and loop.time() < deadline:  # noqa: ASYNC110 - an event would delay requests
                 await asyncio.sleep(_PAUSE)
             await self._cluster.step_down()
         finally:
@@ -165,10 +170,10 @@ class Leadership(Role):
         self._served = self._lost
         self.on_configuration_change(
             self._engine.status.configuration
-        )  # the log may have been opened before ``subscribe``
+        )  # the Raft log may have been opened before ``subscribe``
         self._following.tell(store)
 
-    # Events from the log
+    # Raft events
 
     def on_leader_ready(self, term: int) -> None:
         self.out = ""
@@ -184,9 +189,10 @@ class Leadership(Role):
         self._change_soon()
 
     def _found(self, leader: str) -> None:
-        before, self._leader = self._leader, leader
-        if leader != before and self._forwarder is not None:
-            self._forwarder.reset(waits=before is None or not self._engine.leader_timed_out(before))
+        """Record the current leader, and drop the forwarding connections to the previous one if it changed."""
+        previous, self._leader = self._leader, leader
+        if leader != previous and self._forwarder is not None:
+            self._forwarder.reset(waits=previous is None or not self._engine.leader_timed_out(previous))
 
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         self._following.changed(keys)
@@ -204,26 +210,30 @@ class Leadership(Role):
     # Changing the role
 
     async def serve(self) -> None:
-        """If loading fails, the reason may be that the role has changed in the meantime. The data is then loaded again.
-        If the role changes and loading succeeds nevertheless, ``_change`` loads the data for the new role as soon as it
-        gets the lock."""
+        """Load the stored data for the current role. Call this with the seal's lock held.
+
+        If loading fails and the role changed meanwhile, it is retried. If it succeeds despite a role change,
+        ``_apply_role_change`` reloads the data as soon as it gets the lock.
+        """
         while True:
-            part = self.leads, self._lost
+            role_state = self.leads, self._lost
             try:
                 await self._server.serve(active=self.leads)
                 return
             except Exception as error:
-                if part == (self.leads, self._lost):
+                if role_state == (self.leads, self._lost):
                     raise
                 _log.info("the active node changed while this one loaded what is stored, which failed: %s", error)
 
     def _change_soon(self) -> None:
-        """Start ``_change`` in the background, unless it is running. It needs the seal's lock, so it waits while the
-        node is being unsealed or restored from a snapshot."""
+        """Start ``_apply_role_change`` in the background, unless it is running. It needs the seal's lock, so it waits
+        while the node is being unsealed or restored from a snapshot.
+        """
         if self._changing is None:
             self._changing = asyncio.create_task(self._change(), name="change parts in the cluster")
 
     async def _change(self) -> None:
+        """Reload the server's state until it matches the Raft role, retrying after errors."""
         try:
             while True:
                 async with self._seal.lock:
@@ -253,9 +263,13 @@ class Leadership(Role):
             self._changing = None
 
     def _fits(self, namespaces: Namespaces) -> bool:
+        """Return whether the loaded state matches the current role. An active node's state is stale if it lost
+        leadership after loading it.
+        """
         return namespaces.active == self.leads and (not namespaces.active or self._served == self._lost)
 
     async def _settled(self) -> None:
+        """Wait for a pending role change and for pending reloads. Raises Unavailable on timeout."""
         if (task := self._changing) is not None:
             await asyncio.wait({task}, timeout=_PATIENCE)
             if not task.done():
@@ -265,18 +279,24 @@ class Leadership(Role):
     # Requests
 
     async def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Response:
-        """If there is no active node, wait for one. The first one found may just be handing over to another."""
+        """Handle a request here or forward it to the active node.
+
+        If there is no active node, retry for a few seconds, because the first leader found may be transferring
+        leadership.
+        """
         loop = asyncio.get_running_loop()
         if self._handover is not None and not self._server.is_about_this_node(incoming):
             await asyncio.wait({self._handover})
         now = loop.time()
+        # Just after a leadership transfer, other nodes still forward requests to this one. Forward those again instead
+        # of rejecting them.
         passed_on = passed_on and now > self._known
-        until = now + _PATIENCE
+        deadline = now + _PATIENCE
         while True:
             try:
                 return await self._answer(request, incoming, passed_on=passed_on)
             except NoActiveNode:
-                if loop.time() > until:
+                if loop.time() > deadline:
                     raise NoActiveNode(self._too_few()) from None
             try:
                 await self._engine.read_index()
@@ -285,13 +305,18 @@ class Leadership(Role):
             await asyncio.sleep(_PAUSE)
 
     def _too_few(self) -> str:
-        """What to tell clients if there can be no leader. They may be strangers, so only the log names the nodes."""
+        """Return the error message for clients if quorum is lost, or "". Clients may be unauthenticated, so only the
+        log names the nodes.
+        """
         if self._cluster is None or not (missing := self._cluster.missing()):
             return ""
         voters = len(self._engine.status.configuration.voters)
         return f"this node does not reach {len(missing)} of the {voters} voters, which its log names"
 
     async def _answer(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool) -> Response:
+        """Make one attempt to handle a request where ``_route_request`` directs it, and forward it if it turns out to
+        need the leader.
+        """
         match await self._way(incoming, passed_on=passed_on):
             case _Way.ITSELF:
                 try:
@@ -303,7 +328,7 @@ class Leadership(Role):
                 self._leading += 1
                 try:
                     return await self._lead(incoming)
-                except NeedsLeader:  # this node has just handed over the leadership
+                except NeedsLeader:  # this node has just lost leadership
                     pass
                 finally:
                     self._leading -= 1
@@ -313,9 +338,13 @@ class Leadership(Role):
         return await self._pass_on(request, incoming)
 
     async def _way(self, incoming: Incoming, *, passed_on: bool) -> _Way:
-        """Decide what to do with a request. Raises Unavailable if no node can answer it now."""
+        """Decide whether to handle a request locally, as the active node or as a standby, or to forward it.
+
+        Waits for a pending role change and, on a standby, for read consistency. Raises Unavailable if no node can
+        handle the request now, and NotActive if it was already forwarded to this standby.
+        """
         if self._server.namespaces is None and not self.out:
-            return _Way.ITSELF  # it is sealed
+            return _Way.ITSELF  # the node is sealed
         if self._server.is_about_this_node(incoming):
             if not self._server.is_public_status(incoming):
                 await self.catch_up()  # the token's permissions may have changed
@@ -345,13 +374,21 @@ class Leadership(Role):
         return _Way.FOLLOW
 
     def _reads_alone(self) -> bool:
-        """Return whether this node can still answer reads although it cannot write, for example because its disk is
-        full. That is safe if it was active and is the only voter, since no other node can have changed anything."""
+        """Return whether this node can still serve reads although it cannot write, for example because its disk is
+        full.
+
+        That is safe if it was active and is the only voter, since no other node can have changed anything.
+        """
         namespaces, status = self._server.namespaces, self._engine.status
         voters = [server.id for server in status.configuration.voters]
         return namespaces is not None and namespaces.active and not status.removed and voters == [status.node]
 
     async def _lead(self, incoming: Incoming) -> Response:
+        """Handle a request as the active node: confirm leadership before a read, and add the index header after a
+        write.
+
+        Raises NeedsLeader if leadership cannot be confirmed.
+        """
         reads = incoming.op in READS
         if reads and not (self.alone or self._engine.can_read_locally or await self._consistency.current()):
             raise NeedsLeader  # this node is no longer the leader
@@ -362,16 +399,19 @@ class Leadership(Role):
 
     @property
     def index(self) -> Index:
-        """How much of the log this node has applied. A client can send this back with later reads, which are then only
-        answered by a node that has applied as much."""
+        """The last Raft index that this node has applied. A client can send it with later reads, which are then served
+        only by a node that has applied it.
+        """
         return Index(self._server.cluster["cluster_id"], self._engine.last_applied)
 
     async def is_current(self) -> bool:
-        """False also if this node does not lead."""
+        """Return whether this node is the leader and has applied all acknowledged writes."""
         return self._engine.is_leader and (self.alone or await self._consistency.current())
 
     async def catch_up(self) -> None:
-        """Returns without the data if that fails or takes longer than ``_PATIENCE``."""
+        """Wait until this node has applied and loaded all acknowledged writes. Gives up silently on failure or after
+        ``_WAIT_TIMEOUT_SECONDS``.
+        """
         if self._server.namespaces is None:
             return
         with suppress(Unavailable, TimeoutError):
@@ -381,15 +421,19 @@ class Leadership(Role):
                 await self._settled()
 
     async def _follow(self, incoming: Incoming) -> Response:
+        """Handle a request as a standby. If an entry cannot be decrypted while a reload is pending, retry once after
+        the reload.
+        """
         try:
             return await self._server.handle(incoming)
-        except CorruptEntry:  # perhaps the entry's encryption key had not arrived yet
+        except CorruptEntry:  # the entry's encryption key may not have been loaded yet
             if not self._following.behind:
                 raise
             await self._settled()
             return await self._server.handle(incoming)
 
     async def _pass_on(self, request: HttpRequest, incoming: Incoming) -> Response:
+        """Forward a request to the active node, or redirect the client there with 307 if it disabled forwarding."""
         if self._forwarder is None:
             raise Unavailable("this node is not the active one, and cannot reach it; try again")
         if incoming.headers.get(_NO_FORWARDING):
@@ -402,10 +446,10 @@ class Leadership(Role):
         except Unavailable as error:
             if incoming.path != _REMOVE or self._engine.leader == leader:
                 raise
-            raise NoActiveNode from error  # the old leader has handed over in order to be removed
+            raise NoActiveNode from error  # the old leader transferred leadership in order to be removed, so retry
 
     async def leader_address(self) -> str:
         """Return the API address that the active node reports for clients, or an empty string if it is not known."""
         leader = self._engine.leader
-        about = None if leader is None or self._cluster is None else await self._cluster.ask(leader, again=False)
-        return about.api_addr if about else ""
+        info = None if leader is None or self._cluster is None else await self._cluster.ask(leader, again=False)
+        return info.api_addr if info else ""

@@ -20,9 +20,11 @@ from .store import ClusterStore
 
 @dataclass(frozen=True, slots=True)
 class MemberRecord(StoredRecord):
-    """What the cluster stores about each member, besides its address. ``non_voter``: whether autopilot must not promote
-    it. ``admission``: a random id, which tells the node from an earlier one with the same node id; empty for the first
-    node."""
+    """What the cluster stores about each member, besides its address.
+
+    ``non_voter`` keeps autopilot from promoting it. ``admission`` is a random ID that distinguishes the node from an
+    earlier one with the same node ID. It is empty for the first node.
+    """
 
     non_voter: bool = False
     admission: str = ""
@@ -55,7 +57,7 @@ class LocalNode(Protocol):
 
     # TLS between nodes
     async def issue(
-        self, node: str, key: ec.EllipticCurvePublicKey, life: float = ..., admission: str = ...
+        self, node: str, key: ec.EllipticCurvePublicKey, ttl: float = ..., admission: str = ...
     ) -> tuple[bytes, bytes]: ...
     async def use(self, credentials: Credentials) -> None: ...
     async def renew(self) -> None: ...

@@ -1,7 +1,7 @@
-"""Metrics of the cluster: the state of the log, and how long the stages of a commit take.
+"""Raft metrics: the state of the log, and the duration of each phase of a commit.
 
-Every second, the last commits that the engine remembers are counted, some hundreds. Under high load this is a sample.
-Vault has fewer stages. Its names are there too, because dashboards and alerts use them.
+Every second, the commit traces that the driver still holds (a few hundred) are recorded, so under high load they are a
+sample. Vault has fewer phases. Its metric names are emitted too, because dashboards and alerts use them.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ _PHASES = ("queue", "write", "fsync", "quorum", "apply", "total")
 
 
 class Measures:
+    """Registers and collects the Raft metrics of this node."""
+
     def __init__(self, metrics: Metrics, engine: Driver) -> None:
         self._metrics, self._engine = metrics, engine
         self._phases = {phase: metrics.timing(f"raft.commit.{phase}") for phase in _PHASES}
@@ -28,7 +30,7 @@ class Measures:
         metrics.counts("raft", self._applied)
 
     def collect(self) -> None:
-        """Record the commits since the last call, and how long the other nodes have been silent."""
+        """Record the commits since the last call, and the time since the last contact with each peer."""
         for peer in self._engine.status.peers:
             if peer.connected:
                 self._metrics.observe("raft.leader.lastContact", peer.seconds_since_contact)
@@ -45,10 +47,12 @@ class Measures:
                 self._metrics.observe("raft.replication.fsync", follower.fsync, peer_id=node)
 
     def _applied(self) -> Iterator[Value]:
+        """Yield the ``raft.apply`` counter, on the leader only."""
         if self._engine.is_leader:
             yield value("raft.apply", float(self._engine.status.last_applied))
 
     def _state(self) -> Iterator[Value]:
+        """Yield the gauges for the Raft log and each peer."""
         status = self._engine.status
         yield value("raft_storage.stats.applied_index", float(status.last_applied))
         yield value("raft_storage.stats.commit_index", float(status.commit_index))

@@ -1,8 +1,8 @@
-"""``seal "peer"``: unsealed members of the cluster give the root key to a member that has restarted.
+"""``seal "peer"``: unsealed members of the cluster send the root key to a member that has restarted.
 
-An unsealed node keeps a private key and a certificate of the cluster in the file ``peer.json``. After a restart, it
-uses them to take part in the log while it is still sealed, so that the cluster has a leader even when most nodes have
-just started, and to ask the other members for the root key over mutual TLS. A node that was removed is refused.
+An unsealed node keeps a private key and a cluster certificate in the file ``peer.json``. After a restart, it uses them
+to participate in Raft while it is still sealed, so that the cluster has a leader even when most nodes have just
+started. It also uses them to request the root key from the other members over mutual TLS. A removed node is denied.
 
 Anyone who has a copy of the file and can reach the cluster can get the root key, until the certificate expires or the
 node is removed.
@@ -41,22 +41,25 @@ _log = logging.getLogger(__name__)
 LIFE = 30 * 24 * 3600.0
 """Seconds for which a node can be down and still be unsealed by other members."""
 _FILE = "peer.json"
-_AGAIN = 1.0  # seconds between attempts
+_AGAIN = 1.0
 _ANSWER_SECONDS = 10.0
 
 
 def forget(directory: Path) -> None:
-    """Remove the file, because other members must no longer unseal this node."""
+    """Delete ``peer.json``, so that other members can no longer unseal this node."""
     (directory / _FILE).unlink(missing_ok=True)
 
 
 class Refused(StoreError):
-    """A member did not give the root key."""
+    """A request for the root key was denied."""
 
 
 class PeerUnseal:
-    """The exchange of the root key between members. ``record``: writes to the audit devices that this node unseals the
-    node with the given id; raises CaveauError."""
+    """Requests the root key from other members, and serves their requests for it.
+
+    ``audit_unseal`` writes an audit entry that this node is unsealing the node with the given ID. It may raise
+    CaveauError.
+    """
 
     def __init__(self, cluster: LocalNode, seal: SealCore, record: Callable[[str], Awaitable[None]]) -> None:
         self._cluster, self._seal, self._record = cluster, seal, record
@@ -64,13 +67,15 @@ class PeerUnseal:
         self._asking: asyncio.Task[None] | None = None
         self._giving = tasks.Group()
         self.outdated = False
-        """Whether the record about this node has changed since the file was written."""
+        """Whether this node's member record has changed since the file was written."""
         cluster.port.protocols[OPEN] = partial(Answering, self._asked)
 
     # On the node that has restarted
 
     async def begin(self) -> None:
-        """If this node was a member, ask the others for the root key in the background, until it is unsealed."""
+        """Start requesting the root key in the background until the node is unsealed, if it has valid credentials in
+        ``peer.json``.
+        """
         if self._asking is not None:
             return
         try:
@@ -91,20 +96,24 @@ class PeerUnseal:
         await tasks.end(*self._giving, self._asking)
 
     async def _keep_asking(self) -> None:
-        async def ask() -> None:
+        """Request the root key from the other members, with retries, until this node is unsealed."""
+
+        async def attempt() -> None:
             if not self._seal.sealed:
                 return
             try:
                 await self._ask_all()
             except CaveauError:
                 with contextlib.suppress(CaveauError):
-                    await self._cluster.step_down()  # an unsealed node should lead
+                    await self._cluster.step_down()  # an unsealed node should be the leader
                 raise
 
-        await tasks.until_done(ask, "no other member opens this node yet", _AGAIN)
+        await tasks.until_done(attempt, "no other member opens this node yet", _AGAIN)
 
     async def _ask_all(self) -> None:
-        """Ask each member until one unseals this node. Raises CaveauError with the reasons of all members."""
+        """Try each member until one provides a root key that unseals this node. Raises CaveauError with the errors of
+        all members.
+        """
         reasons = []
         for server in self._cluster.engine.status.configuration.servers:
             if server.id == self._cluster.node:
@@ -120,39 +129,44 @@ class PeerUnseal:
         raise Refused("; ".join(reasons) or "there is no other member")
 
     async def _ask(self, server: Server) -> bytes:
-        """Return the root key from a member. Raises OSError, ValueError and Refused."""
-        answer = await self._cluster.hear(server, OPEN, _ANSWER_SECONDS)
-        if "root_key" not in answer:
-            raise Refused(str(answer.get("refused")))
-        return b64decode(answer["root_key"])
+        """Request the root key from one member. Raises OSError, ValueError or PeerUnsealDenied."""
+        response = await self._cluster.hear(server, OPEN, _ANSWER_SECONDS)
+        if "root_key" not in response:
+            raise Refused(str(response.get("refused")))
+        return b64decode(response["root_key"])
 
     # On the unsealed node
 
     async def keep(self) -> None:
-        """Write the file with which other members can unseal this node after its next start. Raises Sealed."""
+        """Issue new credentials and write them to ``peer.json``, for peer unseal after the next restart. Raises
+        Sealed.
+        """
         key, node = new_key(), self._cluster.node
         self.outdated = False
         admission = (await self._cluster.record(node)).admission
-        certificate, authority = await self._cluster.issue(node, key.public_key(), LIFE, admission)
+        certificate, ca_pem = await self._cluster.issue(node, key.public_key(), LIFE, admission)
         pem = key_pem(key)
-        content = {"key": pem.decode(), "certificate": certificate.decode(), "authority": authority.decode()}
+        content = {"key": pem.decode(), "certificate": certificate.decode(), "authority": ca_pem.decode()}
         try:
             await asyncio.to_thread(write_private, self._file, orjson.dumps(content))
         except OSError as error:
             _log.error("%s: %s: other members cannot open this node after its next start", self._file, error.strerror)
 
     def _load(self) -> Credentials:
-        """Read the file. Raises OSError, and ValueError, TypeError or KeyError if the file is damaged."""
-        kept = orjson.loads(self._file.read_bytes())
-        key = serialization.load_pem_private_key(kept["key"].encode(), None)
+        """Read the credentials from ``peer.json``. Raises OSError, or ValueError, TypeError or KeyError if the file is
+        corrupt.
+        """
+        stored = orjson.loads(self._file.read_bytes())
+        key = serialization.load_pem_private_key(stored["key"].encode(), None)
         return Credentials.of(
-            cast(ec.EllipticCurvePrivateKey, key), kept["certificate"].encode(), kept["authority"].encode()
+            cast(ec.EllipticCurvePrivateKey, key), stored["certificate"].encode(), stored["authority"].encode()
         )
 
     def _asked(self, transport: asyncio.Transport) -> None:
         self._giving.begin(self._answer(transport), "open another member")
 
     async def _answer(self, transport: asyncio.Transport) -> None:
+        """Send the root key, or the reason for denying it, and close the connection."""
         try:
             root_key = await self._give(transport)
             transport.write(orjson.dumps({"root_key": b64encode(root_key).decode()}))
@@ -162,7 +176,9 @@ class PeerUnseal:
             transport.close()
 
     async def _give(self, transport: asyncio.Transport) -> bytes:
-        """Return the root key if a member asks for it. Raises CaveauError."""
+        """Verify that the peer is a current member, write the audit entry, and return the root key. Raises CaveauError
+        otherwise.
+        """
         if self._seal.sealed:
             raise Refused("it is sealed, too")
         await self._cluster.engine.read_index()  # so that this node knows about all removed nodes
@@ -176,5 +192,5 @@ class PeerUnseal:
         return root_key
 
     async def _replaced(self, node: str, transport: asyncio.Transport) -> bool:
-        """Whether the node that asks was removed, and another one has joined with the same id."""
+        """Return whether the peer's certificate belongs to a removed node whose ID another node has reused since."""
         return admission_of(transport.get_extra_info("peercert")) != (await self._cluster.record(node)).admission

@@ -1,8 +1,8 @@
-"""``peers.json``: the new members of a cluster, which an operator sets because most voters are permanently lost.
+"""Recovery from a permanent loss of quorum with ``peers.json``, in which an operator lists the new members.
 
-The file has Vault's format: a list of objects with ``id``, ``address`` (``host:port``) and ``non_voter``. When a
-node starts and finds the file in its directory, it applies the file and removes it. ``operator raft recover`` does the
-same, but first checks which node has the newest log.
+The file has Vault's format: a list of objects with ``id``, ``address`` (``host:port``) and ``non_voter``. When a node
+starts and finds the file in its directory, it applies the file and removes it. ``operator raft recover`` does the same,
+but first checks which node has the newest log.
 """
 
 from __future__ import annotations
@@ -21,12 +21,16 @@ from .settings import NODE
 
 _log = logging.getLogger(__name__)
 
-_LARGEST = 1 << 20  # bytes
+_LARGEST = 1 << 20
 
 
 def take_up(directory: Path, node: str) -> None:
-    """Replace the members with those in the file in ``directory``, if there is one. ``node``: the id of the node that
-    the directory belongs to. Raises StoreError that says what is wrong with the file; then nothing has changed."""
+    """Replace the Raft configuration with the members in ``peers.json``, if that exists in ``directory``, and delete
+    the file.
+
+    ``node`` is the ID of the node that owns the directory. Raises StoreError, and changes nothing, if the file is
+    invalid.
+    """
     file = next((path for path in (directory / "raft" / "peers.json", directory / "peers.json") if path.exists()), None)
     if file is None:
         return
@@ -36,14 +40,14 @@ def take_up(directory: Path, node: str) -> None:
         raise StoreError(f"{file}: {error}") from None
     if node not in {server.id for server in servers}:
         raise StoreError(f"{file}: this node, {node}, is not among the members")
-    done = force(directory, servers)
+    result = force(directory, servers)
     file.unlink()
     names = ", ".join(server.id for server in servers)
-    _log.warning("%s: the members of the cluster are %s from entry %d on", file, names, done.applied)
+    _log.warning("%s: the members of the cluster are %s from entry %d on", file, names, result.applied)
 
 
 def _servers(raw: bytes) -> list[Server]:
-    """Parse the file. Raises ValueError, TypeError and InvalidRequest."""
+    """Parse and validate the contents of ``peers.json``. Raises ValueError, TypeError or InvalidRequest."""
     if len(raw) > _LARGEST:
         raise ValueError("it is too long")
     peers = orjson.loads(decoded(raw))

@@ -16,21 +16,23 @@ from .hello import Answering
 _log = logging.getLogger(__name__)
 
 FORWARD = "caveau-forward/1"
-"""Nodes forward requests to the leader."""
+"""The protocol with which nodes forward requests to the leader."""
 HELLO = "caveau-hello/1"
-"""Nodes describe themselves."""
+"""The protocol with which nodes exchange their node info."""
 OPEN = "caveau-open/1"
-"""Nodes that have restarted ask for the root key. The port also speaks the log's own protocol, which is in
+"""The protocol with which a restarted node requests the root key. The port also serves the Raft protocol, which is in
 ``storage/raft/transport/tls.py``."""
-_HANDSHAKE = 5.0  # seconds
-_AGAIN = 1.0  # seconds until the next attempt, when there may be free file descriptors
+_HANDSHAKE = 5.0
+_AGAIN = 1.0  # after ``accept`` fails, e.g. for lack of file descriptors
 
 Factory = Callable[[], asyncio.BaseProtocol]
 
 
 class Port:
-    """The listening sockets. ``protocols``: by ALPN name, functions that create the protocol of a connection. They are
-    called when the peer's certificate is verified and available as the transport's ``peercert``.
+    """The listening sockets of the cluster port.
+
+    ``protocols`` maps ALPN names to protocol factories. A factory is called once the peer's certificate is verified and
+    available as the transport's ``peercert``.
 
     This does not use ``asyncio.Server``, which loses the connections that it has just accepted when it is closed. That
     would happen whenever the node is sealed or gets a new certificate.
@@ -45,10 +47,10 @@ class Port:
 
     def bind(self, host: str, port: int) -> int:
         """Bind a socket to an address ("": all addresses), and return its port number. Raises OSError."""
-        taken = listening_socket(host, port)
-        taken.setblocking(False)
-        self._sockets.append(taken)
-        number: int = taken.getsockname()[1]
+        sock = listening_socket(host, port)
+        sock.setblocking(False)
+        self._sockets.append(sock)
+        number: int = sock.getsockname()[1]
         return number
 
     def serve(self) -> None:
@@ -59,6 +61,7 @@ class Port:
             self._listen(listening)
 
     def use(self, context: ssl.SSLContext) -> None:
+        """Use ``context`` for new connections."""
         context.set_alpn_protocols(list(self.protocols))
         self._context = context
 
@@ -71,14 +74,16 @@ class Port:
     def close(self) -> None:
         self.pause()
         sockets, self._sockets = self._sockets, []
-        for taken in sockets:
-            taken.close()
+        for sock in sockets:
+            sock.close()
 
     def _listen(self, listening: socket.socket) -> None:
+        """Register a socket with the event loop, unless the port has been paused or closed."""
         if self._serving and listening in self._sockets:
             asyncio.get_running_loop().add_reader(listening, self._accept, listening)
 
     def _accept(self, listening: socket.socket) -> None:
+        """Accept one connection and start its TLS handshake. Pause the socket briefly if accepting fails."""
         loop = asyncio.get_running_loop()
         try:
             connection, _ = listening.accept()
@@ -93,13 +98,14 @@ class Port:
         self._handshakes.begin(self._handshake(connection))
 
     async def _handshake(self, connection: socket.socket) -> None:
+        """Perform the TLS handshake and dispatch the connection. Failed handshakes are ignored."""
         with contextlib.suppress(OSError, TimeoutError):  # an ssl.SSLError is an OSError
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: Answering(self._hand_on), connection, ssl=self._context, ssl_handshake_timeout=_HANDSHAKE
             )
 
     def _hand_on(self, transport: asyncio.Transport) -> None:
-        """Give a new connection to the protocol that it has selected."""
+        """Pass a new connection to the protocol that was negotiated with ALPN, or abort it if there is none."""
         factory = self.protocols.get(transport.get_extra_info("ssl_object").selected_alpn_protocol())
         if factory is None:
             transport.abort()

@@ -37,15 +37,17 @@ class Answer(Settings):
 
     @property
     def claims(self) -> tuple[str | bool, ...]:
+        """The fields that the proof authenticates."""
         return self.server_id, self.cluster_addr, self.non_voter, self.public_key
 
 
 def prove(secret: bytes, side: str, *claims: str | bool) -> str:
-    """Return the proof of ``side`` (``node`` or ``cluster``) for its claims, in base64."""
+    """Return the base64 HMAC with which ``side`` (``node`` or ``cluster``) authenticates its claims."""
     return encode(hmac.digest(secret, orjson.dumps(["caveau join 1", side, *claims]), "sha256"))
 
 
 def check(proof: str, secret: bytes, side: str, *claims: str | bool) -> None:
+    """Verify a proof in constant time. Raises InvalidRequest if it does not match."""
     if not hmac.compare_digest(proof.encode(), prove(secret, side, *claims).encode()):
         raise InvalidRequest("invalid answer given")
 
@@ -55,6 +57,7 @@ def encode(raw: bytes) -> str:
 
 
 def make_token(name: bytes, secret: bytes) -> str:
+    """Encode a name and a secret as a join token."""
     return "cj." + for_url(name + secret)
 
 

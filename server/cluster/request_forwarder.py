@@ -1,8 +1,8 @@
-"""Forwarding of requests to the active node, over a connection that only members of the cluster can make.
+"""Forwards requests to the active node, over a connection that only cluster members can open.
 
-The HTTP request and its answer are forwarded as they are. Three headers are added to the request, which the active node
-trusts because a member sends them: the client's address, its certificates, and the id of the request, so that
-the audit logs of both nodes show the same id.
+The HTTP request and its response are forwarded unchanged. Three headers are added to the request, which the active node
+trusts because a member sends them: the client's address, its certificates, and the request ID, so that the audit logs
+of both nodes show the same ID.
 """
 
 from __future__ import annotations
@@ -41,19 +41,21 @@ _OF_ONE_HOP: Final = frozenset(
 )
 """Headers that apply only to a single connection, and are not forwarded (RFC 9110, section 7.6.1)."""
 _CONNECT_SECONDS = 3.0
-_HEAD_SECONDS = 90.0  # until the head of the answer has arrived
-_LONG_SECONDS = 3600.0  # the same, for requests with a long body, which take longer
-_IDLE_SECONDS = 30.0  # an idle connection is not reused after this time; the other side keeps it longer
+_HEAD_SECONDS = 90.0  # until the response headers have arrived
+_LONG_SECONDS = 3600.0  # the same, for requests with a streamed body
+_IDLE_SECONDS = 30.0  # an idle connection is not reused after this time; the server keeps it open longer
 _KEPT = 64
 _LONGEST_HEAD = 1 << 20
-_CONNECTIONS = 4096  # that a node accepts from the others
+_CONNECTIONS = 4096  # accepted from other nodes
 _DRAIN_SECONDS = 10.0
-_LAST_SECONDS = 2.0  # in which a node that was active until now finishes its requests
+_LAST_SECONDS = 2.0  # for the previous active node to finish its requests
 _AT_ONCE: Final = struct.pack("ii", 1, 0)  # the value of SO_LINGER (socket(7)): on, with a timeout of 0
 
 
 def behind(config: ListenerConfig) -> ListenerConfig:
-    """The settings for forwarded requests. What their first listener has checked, such as sizes, is not repeated."""
+    """Return the listener settings for forwarded requests. Checks that the original listener has made, such as size
+    limits, are disabled.
+    """
     settings = settings_when_forwarded(ListenerConfig)
     return replace(config, **settings, forwarded=True, http_idle_timeout=4 * _IDLE_SECONDS)
 
@@ -62,7 +64,7 @@ LIMITS: Final = behind(ListenerConfig())
 
 
 class LeaderConnector(Protocol):
-    """Connects to the process that answers forwarded requests."""
+    """Connects to the process that handles forwarded requests."""
 
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Connect to the leader. Returns the same as ``loop.create_connection``. Raises OSError and StoreError."""
@@ -72,8 +74,8 @@ class LeaderConnector(Protocol):
 class _Connection:
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
-    since: float  # when it became idle, by the loop's clock
-    resets: int  # of the forwarder, before it was made
+    since: float  # loop time at which it became idle
+    resets: int  # the forwarder's generation when it was opened
     used: bool = False
 
 
@@ -81,7 +83,9 @@ class RequestForwarder:
     """Forwards requests to the active node. On the active node, accepts them."""
 
     def __init__(self, connector: LeaderConnector, *, can_be_cut: bool = True) -> None:
-        """``can_be_cut``: whether the connection can be interrupted for longer than a client waits."""
+        """Create a forwarder. ``can_partition`` says whether the connection can be interrupted for longer than a client
+        waits.
+        """
         self._connector, self._can_be_cut = connector, can_be_cut
         self._server: Server | None = None
         self._idle: list[_Connection] = []
@@ -90,12 +94,14 @@ class RequestForwarder:
         self._resets = 0
 
     def reset(self, *, waits: bool) -> None:
-        """Another node is active: close the connections to the previous one. ``waits``: give it a moment to finish the
-        requests in progress, as it does when it has handed over."""
+        """Close the connections to the previous active node after a leader change.
+
+        With ``graceful``, in-flight requests get a moment to finish, as they can after a leadership transfer.
+        """
         self._resets += 1
         for attempt in self._connecting:
             if not attempt.expired():
-                attempt.reschedule(0.0)  # ends it now
+                attempt.reschedule(0.0)  # time out immediately
         for connection in self._idle:
             connection.writer.transport.abort()
         self._idle.clear()
@@ -105,12 +111,17 @@ class RequestForwarder:
             asyncio.get_running_loop().call_later(_LAST_SECONDS, self._abort, self._busy.copy())
 
     def _abort(self, connections: set[_Connection]) -> None:
+        """Abort those of ``connections`` that still have a request in flight."""
         for connection in connections & self._busy:
             connection.writer.transport.abort()
 
     async def send(self, request: HttpRequest, incoming: Incoming) -> Response:
-        """Forward a request and return the active node's answer, even an error. Raises NoActiveNode and Unavailable."""
-        text = _text(request, incoming)
+        """Forward a request and return the active node's response, even if it is an error.
+
+        A read is retried if a reused connection fails. Raises NoActiveNode if no connection can be opened, and
+        Unavailable if no response arrives.
+        """
+        raw_request = _text(request, incoming)
         reads = incoming.op in READS
         while True:
             connection = await (self._connection() if incoming.content is None else self._connect())
@@ -118,16 +129,17 @@ class RequestForwarder:
             if self._can_be_cut:
                 request.protocol.on_disconnect = partial(_take_back, connection)
             try:
-                return await self._exchange(connection, text, incoming.content, body=request.method != "HEAD")
+                return await self._exchange(connection, raw_request, incoming.content, body=request.method != "HEAD")
             except (OSError, EOFError, TimeoutError, ValueError) as error:
                 if reads and not fresh:
                     continue
-                what = "nothing was read" if reads else "whether this was stored is not known: read it"
-                raise Unavailable(f"the active node did not answer, and {what}; try again") from error
+                consequence = "nothing was read" if reads else "whether this was stored is not known: read it"
+                raise Unavailable(f"the active node did not answer, and {consequence}; try again") from error
             finally:
                 request.protocol.on_disconnect = None
 
     async def _connection(self) -> _Connection:
+        """Return an idle connection from the pool, or open a new one."""
         loop = asyncio.get_running_loop()
         while self._idle:
             connection = self._idle.pop()
@@ -137,49 +149,60 @@ class RequestForwarder:
         return await self._connect()
 
     async def _connect(self) -> _Connection:
+        """Open a connection to the active node, and retry if the leader changes meanwhile. Raises NoActiveNode."""
         loop = asyncio.get_running_loop()
         while True:
-            resets, reader = self._resets, asyncio.StreamReader(limit=_LONGEST_HEAD)
+            generation, reader = self._resets, asyncio.StreamReader(limit=_LONGEST_HEAD)
             protocol = partial(asyncio.StreamReaderProtocol, reader)
             try:
                 async with asyncio.timeout(_CONNECT_SECONDS) as attempt:
                     self._connecting.add(attempt)
                     try:
-                        transport, made = await self._connector.connect_to_leader(protocol)
+                        transport, stream_protocol = await self._connector.connect_to_leader(protocol)
                     finally:
                         self._connecting.discard(attempt)
             except (OSError, TimeoutError, StoreError) as error:
-                if resets != self._resets:
+                if generation != self._resets:
                     continue
                 raise NoActiveNode from error
-            if resets == self._resets:
-                return _Connection(reader, asyncio.StreamWriter(transport, made, reader, loop), loop.time(), resets)
-            transport.abort()  # it leads to the previous active node
+            if generation == self._resets:
+                return _Connection(
+                    reader, asyncio.StreamWriter(transport, stream_protocol, reader, loop), loop.time(), generation
+                )
+            transport.abort()  # it is connected to the previous active node
 
     async def _exchange(
-        self, connection: _Connection, text: bytes, sent: AsyncIterator[bytes] | None = None, *, body: bool
+        self,
+        connection: _Connection,
+        raw_request: bytes,
+        request_stream: AsyncIterator[bytes] | None = None,
+        *,
+        body: bool,
     ) -> Response:
-        """Send a request and return the answer. ``sent``: a long request body; the answer may arrive before its end.
-        Raises OSError, EOFError, TimeoutError and ValueError."""
+        """Send a serialized request and return the response, then release or abort the connection.
+
+        ``request_stream`` is a streamed request body, and the response may arrive before it ends. ``expect_body`` is
+        false for HEAD. Raises OSError, EOFError, TimeoutError or ValueError.
+        """
         reader, writer = connection.reader, connection.writer
         self._busy.add(connection)
-        kept = False
+        keep_open = False
         sending: asyncio.Task[None] | None = None
         try:
-            writer.write(text)
+            writer.write(raw_request)
             await writer.drain()
-            if sent is not None:
-                sending = asyncio.create_task(_send_pieces(writer, sent))
+            if request_stream is not None:
+                sending = asyncio.create_task(_send_pieces(writer, request_stream))
             async with asyncio.timeout(_HEAD_SECONDS if sending is None else _LONG_SECONDS):
                 raw = await reader.readuntil(b"\r\n\r\n")
             status, headers = _head(raw)
             if headers.get("transfer-encoding") == "chunked":
-                kept = True  # until the stream ends
+                keep_open = True  # until the stream ends
                 return Response(status=status, stream=self._pieces(connection), headers=_passed(headers))
             length = int(headers.get("content-length", 0))
-            content = await reader.readexactly(length) if body else bytes(length)  # HEAD only tells the length
+            content = await reader.readexactly(length) if body else bytes(length)  # HEAD only reports the length
             if headers.get("connection") != "close" and sending is None:
-                kept = True
+                keep_open = True
                 self._keep(connection)
             return Response(status=status, body=content, headers=_passed(headers))
         except asyncio.LimitOverrunError as error:
@@ -187,10 +210,11 @@ class RequestForwarder:
         finally:
             if sending is not None:
                 sending.cancel()
-            if not kept:
+            if not keep_open:
                 self._drop(connection)
 
     def _keep(self, connection: _Connection) -> None:
+        """Return a connection to the pool, or abort it if it is stale or the pool is full."""
         self._busy.discard(connection)
         connection.used, connection.since = True, asyncio.get_running_loop().time()
         reusable = connection.resets == self._resets and not connection.writer.transport.is_closing()
@@ -204,8 +228,11 @@ class RequestForwarder:
         connection.writer.transport.abort()
 
     async def _pieces(self, connection: _Connection) -> AsyncIterator[bytes]:
-        """Yield the chunks of an answer (RFC 9112, section 7.1) as they arrive. If the answer breaks off, this raises
-        ConnectionResetError, so that the client's answer is visibly incomplete too."""
+        """Yield the chunks of a response (RFC 9112, section 7.1) as they arrive.
+
+        Raises ConnectionResetError if the response is truncated, so that the client's response is visibly incomplete
+        too.
+        """
         reader = connection.reader
         try:
             while True:
@@ -227,52 +254,58 @@ class RequestForwarder:
     # On the active node
 
     def serve(self, cluster: Cluster) -> None:
+        """Start accepting forwarded requests on the cluster port. A sender that is no longer a member gets 503."""
+
         async def handle(request: HttpRequest) -> Answer:
             transport = request.protocol.transport
-            # Not 403, after which clients would give up their tokens: it was a member until a moment ago
-            refused = 503, ["the node that was asked is no longer a member of the cluster: ask another one"]
+            # Not 403, which would make clients discard their tokens. The sender was a member until a moment ago.
+            rejection = 503, ["the node that was asked is no longer a member of the cluster: ask another one"]
             try:
-                known = transport is not None and cluster.member(transport) is not None
+                is_member = transport is not None and cluster.member(transport) is not None
             except StoreError:
-                known, refused = False, (503, NotActive().messages)
-            if known:
+                is_member, rejection = False, (503, NotActive().messages)
+            if is_member:
                 return await arrived(request, cluster.answer)
-            answer = errors(*refused)
-            answer.force_close()
-            return answer
+            response = errors(*rejection)
+            response.force_close()
+            return response
 
         self._server = Server(handle, LIMITS, _CONNECTIONS)
         self._server.start()
         cluster.forwarding(self._server)
 
     async def close(self) -> None:
-        """Let the accepted requests finish, and stop accepting and forwarding any."""
+        """Let the accepted requests finish, then close all forwarding connections."""
         if self._server is not None:
             await self._server.drain(_DRAIN_SECONDS)
         self.reset(waits=False)
 
 
 def _take_back(connection: _Connection) -> None:
-    """Discard unsent data: after a network failure, the request would still be carried out, without its client."""
+    """Reset a connection and discard its unsent data. Otherwise the request could still be delivered after a network
+    partition heals, when its client is gone.
+    """
     transport = connection.writer.transport
     transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _AT_ONCE)
     transport.abort()
 
 
 def _text(request: HttpRequest, incoming: Incoming) -> bytes:
-    """Return the request in the form in which it is forwarded."""
+    """Serialize a request for forwarding, without hop-by-hop headers and with the client's address, certificates and
+    request ID.
+    """
     body = request.body
     lines = [f"{request.method} {request.raw_path} HTTP/1.1"]
     lines += [
         f"{name}: {value}"
         for name, value in request.headers.items()
-        if (known := name.lower()) not in _OF_ONE_HOP and known not in _OWN
+        if (lower_name := name.lower()) not in _OF_ONE_HOP and lower_name not in _OWN
     ]
     peer = request.protocol.peername
     port = peer[1] if isinstance(peer, tuple) else 0
     lines.append(f"{_CLIENT}: {incoming.remote_address} {port}")
     if incoming.peer_certificates:
-        encoded = ",".join(base64.b64encode(each).decode() for each in incoming.peer_certificates)
+        encoded = ",".join(base64.b64encode(certificate).decode() for certificate in incoming.peer_certificates)
         lines.append(f"{_CERTIFICATES}: {encoded}")
     lines.append(f"{_ID}: {incoming.id}")
     if incoming.content is not None:
@@ -282,12 +315,12 @@ def _text(request: HttpRequest, incoming: Incoming) -> bytes:
     return "\r\n".join([*lines, "", ""]).encode("utf-8", "surrogateescape") + body
 
 
-async def _send_pieces(writer: asyncio.StreamWriter, pieces: AsyncIterator[bytes]) -> None:
-    """Send a body in chunks (RFC 9112, section 7.1). If ``pieces`` fails, abort the connection."""
+async def _send_pieces(writer: asyncio.StreamWriter, chunks: AsyncIterator[bytes]) -> None:
+    """Send a body with chunked encoding (RFC 9112, section 7.1). Abort the connection if ``chunks`` fails."""
     try:
-        async for piece in pieces:
-            if piece:
-                writer.write(b"%x\r\n%b\r\n" % (len(piece), piece))
+        async for chunk in chunks:
+            if chunk:
+                writer.write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
                 await writer.drain()
         writer.write(b"0\r\n\r\n")
     except Exception:
@@ -295,7 +328,7 @@ async def _send_pieces(writer: asyncio.StreamWriter, pieces: AsyncIterator[bytes
 
 
 def _head(raw: bytes) -> tuple[int, CIMultiDict[str]]:
-    """Parse the status and headers of an answer. Raises ValueError."""
+    """Parse the status code and headers of a response. Raises ValueError."""
     first, *lines = raw.decode("utf-8", "surrogateescape").split("\r\n")
     headers: CIMultiDict[str] = CIMultiDict()
     for line in filter(None, lines):
@@ -305,14 +338,17 @@ def _head(raw: bytes) -> tuple[int, CIMultiDict[str]]:
 
 
 def _passed(headers: CIMultiDict[str]) -> dict[str, str]:
+    """Return the response headers to pass on to the client: all except hop-by-hop headers and ``Date``."""
     return {name: value for name, value in headers.items() if name.lower() not in _OF_ONE_HOP and name != "Date"}
 
 
 async def arrived(request: HttpRequest, handle: Handle) -> Answer:
-    """Answer a forwarded request with ``handle``, as if the client had sent it to this node."""
+    """Handle a forwarded request as if the client had sent it to this node, by restoring its address, certificates and
+    request ID.
+    """
     headers = request.headers
     address, _, port = headers.get(_CLIENT, "").rpartition(" ")  # a client on a Unix socket has no address
-    certificates = tuple(base64.b64decode(each) for each in headers.get(_CERTIFICATES, "").split(",") if each)
+    certificates = tuple(base64.b64decode(encoded) for encoded in headers.get(_CERTIFICATES, "").split(",") if encoded)
     request.protocol.set_client(address, int(port or 0), certificates)
     request_id = headers.get(_ID, "")
     request.headers = CIMultiDictProxy(

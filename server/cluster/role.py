@@ -1,7 +1,7 @@
-"""Who answers a request: the role of a server among those that have the same data decides this, once for each request.
+"""A server's high-availability role, which decides for each request which server handles it.
 
-``Role`` itself is the role of a server without others, which answers all requests. ``Leadership`` is that of a node in
-a cluster, ``Turns`` that of a server which takes turns with others, and ``WorkerRole`` that of a worker process.
+``Role`` itself is for a standalone server, which handles all requests. ``Leadership`` is for a Raft node, ``HaLock``
+for a server that shares a lockable store with others, and ``WorkerRole`` for a worker process.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class LocalServer(Protocol):
-    """The server in this process, which a role puts into service and passes requests to."""
+    """The server in this process, which a role activates and passes requests to."""
 
     async def serve(self, *, active: bool) -> None: ...
 
@@ -26,12 +26,12 @@ class LocalServer(Protocol):
 
 
 class Role:
-    """The role of a server without others."""
+    """The role of a standalone server, and the base class of the other roles."""
 
-    node = ""  # the id of this server in its cluster
+    node = ""  # the ID of this server in its cluster
     alone = True  # whether no other server can write
-    reads_here = True  # whether a standby answers reads itself
-    out = ""  # why this server does not take part in its cluster: its disk failed, or it was removed
+    reads_here = True  # whether a standby serves reads itself
+    out = ""  # why this server is not participating in its cluster: its disk failed, or it was removed
     forwards = False  # whether it can forward requests, with their bodies
 
     def __init__(self, server: LocalServer) -> None:
@@ -39,40 +39,48 @@ class Role:
 
     @property
     def leads(self) -> bool:
-        """Whether this server can write, as far as others are concerned."""
+        """Whether this server is the one that may write."""
         return True
 
     @property
     def follows(self) -> bool:
-        """Whether this server is a standby: it is ready to answer, and cannot write."""
+        """Whether this server is a standby: ready to handle requests, but unable to write."""
         return False
 
     @property
     def removed(self) -> bool:
+        """Whether this node was removed from its cluster."""
         return False
 
     def tell(self, store: Store) -> None:
-        """Tell ``store`` what others change from now on. Call this before it is read, so that no change is missed."""
+        """Invalidate the cache of ``store`` from now on when other servers write. Call this before reading it, so that
+        no change is missed.
+        """
 
     async def serve(self) -> None:
         """Load the stored data for the current role. Call this with the seal's lock held."""
         await self._server.serve(active=True)
 
     async def step_down(self, asking: int = 0) -> None:
-        """Let another server be the active one, if there is any. ``asking``: how many of the requests in progress wait
-        for this. Raises MembershipRefused."""
+        """Let another server become active, if there is one. Raises MembershipRefused.
+
+        ``waiting_requests`` is the number of in-flight requests that are themselves waiting for this call.
+        """
 
     async def leave(self) -> None:
-        """When the process ends: forward and accept no more requests, and wait until the accepted ones are answered."""
+        """Stop forwarding and accepting forwarded requests at shutdown, and wait for the accepted ones to finish."""
 
     async def is_current(self) -> bool:
-        """Whether this server has all data that clients knew before the call. Raises StoreError and Unavailable."""
+        """Return whether this server has every write that was acknowledged before the call. Raises StoreError or
+        Unavailable.
+        """
         return True
 
     async def catch_up(self) -> None:
-        """Wait for this data, but not long."""
+        """Wait, for a limited time, until this server has every write that was acknowledged before the call."""
 
     def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Awaitable[Response]:
-        """Answer a request here, or let the active server. ``passed_on``: it comes from a node that takes this one for
-        active."""
+        """Handle a request here, or pass it to the active server. ``forwarded`` means that it comes from a node that
+        considers this one active.
+        """
         return self._server.handle(incoming)

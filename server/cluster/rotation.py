@@ -1,8 +1,8 @@
-"""Rotation of the cluster's certificate authority: a new one replaces it, and later the old one is removed.
+"""Rotates the cluster's CA in two steps: a new CA replaces it, and later the old one is removed.
 
-Both steps are ordinary commits, which every node applies when it receives them. The old authority is trusted as long as
-certificates that it issued may be valid, and until every member has been healthy with the new one for a while: a node
-that was away all the time must still be trusted when it comes back.
+Both steps are ordinary commits, which every node applies when it receives them. The old CA stays trusted as long as
+certificates that it issued may be valid, and until every member has been healthy with the new one for a while. A node
+that was offline during the rotation must still be trusted when it comes back.
 """
 
 from __future__ import annotations
@@ -25,28 +25,28 @@ _WELL_SECONDS = 60.0
 
 
 class Rotation:
-    """The current authority and its replacement. ``period``: seconds until it is replaced automatically; 0: never."""
+    """Holds and rotates the cluster's CA. ``period`` is the automatic rotation interval in seconds, or 0 for never."""
 
     def __init__(self, cluster: LocalNode, autopilot: Autopilot, period: float) -> None:
         self._cluster, self._autopilot, self._period = cluster, autopilot, period
         self._authority: Authority | None = None
-        self._since = 0  # the last log entry when this node loaded the authority
+        self._since = 0  # the last log index when this node loaded the CA
         self._warned: set[str] = set()
-        self._derived = False  # whether none is stored, and all nodes derive the same one
-        self.changed = False  # whether another node has changed the authority
+        self._derived = False  # whether no CA is stored, so all nodes derive the same one
+        self.changed = False  # whether another node has changed the CA
 
     @property
     def authority(self) -> Authority:
-        """The current authority. Raises Sealed."""
+        """The current CA. Raises Sealed."""
         if self._authority is None:
             raise Sealed
         return self._authority
 
     async def open(self) -> None:
-        """Load the authority, or create it if there is none. Raises StoreError.
+        """Load the CA, or create it if there is none. Raises StoreError.
 
-        A cluster of several nodes has none after the snapshot of a server with another kind of store was restored. The
-        nodes then need one in common before they can agree on anything.
+        A cluster of several nodes has no CA after restoring a snapshot from another kind of storage. The nodes need a
+        common CA before they can commit anything, so they derive one from the root key.
         """
         self.changed = False  # before reading, so that a change in the meantime is not missed
         cluster = self._cluster
@@ -62,7 +62,7 @@ class Rotation:
         self._authority = None
 
     async def take_up(self) -> bool:
-        """Load the authority if another node has changed it. Returns whether it is different now. Raises StoreError."""
+        """Reload the CA if another node has changed it, and return whether it is different now. Raises StoreError."""
         if not self.changed:
             return False
         self.changed = False
@@ -78,25 +78,26 @@ class Rotation:
         return True
 
     async def rotate(self) -> None:
-        """Replace the authority. Only on the leader. Raises InvalidRequest while the previous one is still trusted."""
+        """Rotate the CA. Call this on the leader. Raises InvalidRequest while the previous CA is still trusted."""
         self._cluster.check_leading()
         if self.authority.follows:
             raise InvalidRequest("the previous authority is still trusted: try again when it is not")
         await self._replace()
 
     async def _replace(self) -> None:
+        """Store a successor to the current CA and renew this node's certificate."""
         await self._keep(await asyncio.to_thread(self.authority.successor, self._cluster.clock.time()))
         _log.warning("the certificate authority of the cluster is replaced: %s", self.authority.describe())
         await self._cluster.renew()
 
     async def tend(self) -> None:
-        """Replace the authority or remove the previous one, if it is time. Only on the leader. Raises StoreError."""
+        """Rotate the CA or remove the previous one, if either is due. Call this on the leader. Raises StoreError."""
         now = self._cluster.clock.time()
         if self._derived:
             await self._replace()
         elif now < self.authority.begins:
             _log.warning("the clock was ahead when the certificate authority of the cluster was created")
-            await self._replace()  # while the other nodes are still connected: no new connection is possible
+            await self._replace()  # now, while the other nodes are still connected; new connections would fail
         elif not self.authority.follows:
             if self._period and self.authority.since + self._period <= now:
                 await self.rotate()
@@ -106,11 +107,14 @@ class Rotation:
             await self._cluster.renew()
 
     async def _all_well(self, now: float) -> bool:
+        """Return whether every other member has replicated the new CA and been healthy for a minute. Warn once about
+        each that has not.
+        """
         missing = {
-            each.server.id
-            for each in self._autopilot.look(await self._autopilot.settings())
-            if each.server.id != self._cluster.node
-            and (not each.healthy or now - each.stable < _WELL_SECONDS or each.last < self._since)
+            member.server.id
+            for member in self._autopilot.look(await self._autopilot.settings())
+            if member.server.id != self._cluster.node
+            and (not member.healthy or now - member.stable < _WELL_SECONDS or member.last < self._since)
         }
         for node in sorted(missing - self._warned):
             _log.warning(
@@ -122,6 +126,7 @@ class Rotation:
         return not missing
 
     def describe(self) -> dict[str, Any]:
+        """Return the CA's fingerprints and its rotation status, for the API."""
         return {
             **self.authority.describe(),
             "since": rfc3339(self.authority.since),
@@ -129,10 +134,11 @@ class Rotation:
             "period": int(self._period),
         }
 
-    async def _keep(self, authority: Authority) -> None:
-        await self._cluster.write({AUTHORITY: authority.dump()})
-        self._adopt(authority)
+    async def _keep(self, ca: Authority) -> None:
+        """Store a CA and make it the current one."""
+        await self._cluster.write({AUTHORITY: ca.dump()})
+        self._adopt(ca)
 
-    def _adopt(self, authority: Authority) -> None:
-        self._authority, self._since, self._warned = authority, self._cluster.engine.status.last_index, set()
+    def _adopt(self, ca: Authority) -> None:
+        self._authority, self._since, self._warned = ca, self._cluster.engine.status.last_index, set()
         self._derived = False

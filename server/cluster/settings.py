@@ -54,37 +54,37 @@ class JoinTarget:
     @classmethod
     def of(cls, values: Mapping[str, Any]) -> Self:
         """Create a target from a ``retry_join`` block or a request. Reads the files it names. Raises InvalidRequest."""
-        given = {name: str(value) for name, value in values.items() if value not in ("", None)}
-        unknown = set(given) - set(_JOIN)
+        options = {name: str(value) for name, value in values.items() if value not in ("", None)}
+        unknown = set(options) - set(_JOIN)
         warn_of_unknown("retry_join", unknown)
-        given = {name: value for name, value in given.items() if name not in unknown}
-        if path := given.pop("leader_ca_cert_file", ""):
+        options = {name: value for name, value in options.items() if name not in unknown}
+        if path := options.pop("leader_ca_cert_file", ""):
             try:
-                given["leader_ca_cert"] = certificates(path)
+                options["leader_ca_cert"] = certificates(path)
             except (OSError, ValueError) as error:
                 raise InvalidRequest(f"retry_join: leader_ca_cert_file: {error}") from None
         for name in ("leader_client_cert", "leader_client_key", "join_token"):
-            if path := given.pop(f"{name}_file", ""):
+            if path := options.pop(f"{name}_file", ""):
                 try:
-                    given[name] = decoded(Path(path).read_bytes()).strip()
+                    options[name] = decoded(Path(path).read_bytes()).strip()
                 except OSError as error:
                     raise InvalidRequest(f"retry_join: {name}_file: {path}: {error.strerror}") from None
                 except UnicodeDecodeError:
                     raise InvalidRequest(f"retry_join: {name}_file: {path} is not text") from None
-        if bool(given.get("leader_api_addr")) == bool(given.get("auto_join")):
+        if bool(options.get("leader_api_addr")) == bool(options.get("auto_join")):
             raise InvalidRequest("to join a cluster, give either leader_api_addr or auto_join")
-        if bool(given.get("leader_client_cert")) != bool(given.get("leader_client_key")):
+        if bool(options.get("leader_client_cert")) != bool(options.get("leader_client_key")):
             raise InvalidRequest("leader_client_cert and leader_client_key go together")
-        if "=" in given.get("auto_join", ""):
+        if "=" in options.get("auto_join", ""):
             raise InvalidRequest("auto_join is a DNS name here; the providers of other implementations are not")
-        if ":" in given.get("auto_join", ""):
+        if ":" in options.get("auto_join", ""):
             raise InvalidRequest("auto_join is a DNS name; an address begins with https:// or http://")
-        port = given.pop("auto_join_port", "") or "8200"
+        port = options.pop("auto_join_port", "") or "8200"
         if not is_port(port):
             raise InvalidRequest(f"auto_join_port: {port[:16]} is not a port")
-        if given.get("auto_join_scheme", "https") not in ("http", "https"):
+        if options.get("auto_join_scheme", "https") not in ("http", "https"):
             raise InvalidRequest("auto_join_scheme is http or https")
-        return cls(auto_join_port=int(port), **given)
+        return cls(auto_join_port=int(port), **options)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,11 +97,11 @@ class Settings:
     retry_join: tuple[JoinTarget, ...] = ()
     non_voter: bool = False
     authority_period: float = 365 * 86400.0
-    """Time after which the cluster's certificate authority is replaced; 0: never."""
+    """The rotation period of the cluster's CA, or 0 for never."""
 
     @classmethod
     def of(cls, options: Mapping[str, str]) -> Self:
-        """Parse the settings. Raises InvalidRequest that names the missing or wrong setting."""
+        """Parse the options of the storage block. Raises InvalidRequest that names the missing or invalid setting."""
         warn_of_unknown('storage "raft"', set(options) - _KNOWN - _IGNORED)
         if not options.get("path"):
             raise InvalidRequest('storage "raft" needs path, a directory')
@@ -129,12 +129,14 @@ class Settings:
         )
 
     def node(self) -> str:
-        """Return ``node_id``, or else the id kept in ``path``, which is generated at first. Raises OSError."""
+        """Return the configured ``node_id``, or else the ID stored in ``path``, which is generated on first use. Raises
+        OSError.
+        """
         file = self.path / "node-id"
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        kept = file.read_text().strip() if file.exists() else ""
-        node = self.node_id or kept or str(uuid.uuid4())
-        if node != kept:
+        stored = file.read_text().strip() if file.exists() else ""
+        node = self.node_id or stored or str(uuid.uuid4())
+        if node != stored:
             try:
                 file.write_text(node + "\n")
             except OSError:

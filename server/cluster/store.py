@@ -25,7 +25,7 @@ class ClusterStore(RaftStore):
     """A ``Physical`` store. ``server.cluster.Cluster`` connects it to other nodes."""
 
     def __init__(self, settings: Settings) -> None:
-        """Raises StoreError if the directory cannot be used."""
+        """Create the store without opening it. Raises StoreError if the directory cannot be used."""
         self.settings = settings
         try:
             self.node = settings.node()
@@ -50,21 +50,26 @@ class ClusterStore(RaftStore):
         Settings.of(options)
 
     async def open(self) -> None:
-        """Open the store. Raises StoreError also if the node is new, but its directory has data of ``storage
-        "sqlite"``, which would be hidden."""
+        """Apply ``peers.json``, if present, and open the store.
+
+        Also raises StoreError if the node is new but its directory holds data of ``storage "sqlite"``, which would be
+        hidden.
+        """
         await asyncio.to_thread(take_up, self.settings.path, self.node)
         await super().open()
-        other = self.settings.path / FILE
-        if not self.engine.status.configuration.servers and await asyncio.to_thread(other.exists):
+        database = self.settings.path / FILE
+        if not self.engine.status.configuration.servers and await asyncio.to_thread(database.exists):
             await self.close()
             raise StoreError(
-                f'{other} has the data of a storage "sqlite", and this storage "raft" is new: nothing of it would be'
+                f'{database} has the data of a storage "sqlite", and this storage "raft" is new: nothing of it would be'
                 f" there. Move all files {FILE}* to another directory, and copy from there with"
                 ' "caveau operator migrate"'
             )
 
     async def bootstrap(self, address: str) -> None:
-        """Make this node a cluster of one, which others reach at ``address``, unless it is a member already."""
+        """Bootstrap a single-node cluster that others reach at ``address``, unless this node is already a member of
+        one.
+        """
         if not self.engine.status.configuration.servers:
             await self.engine.close()
             try:
@@ -74,7 +79,7 @@ class ClusterStore(RaftStore):
 
 
 class Gate:
-    """A ``Transport`` that is locked at first. It has no connections while it is locked."""
+    """A ``Transport`` wrapper that has no connections while it is locked. It starts out locked."""
 
     def __init__(self, inner: Transport) -> None:
         self._inner = inner
@@ -96,15 +101,17 @@ class Gate:
         await self._settle()
 
     async def lock(self) -> None:
+        """Close all connections until ``unlock`` is called."""
         self._unlocked = False
         await self._settle()
 
     async def _settle(self) -> None:
-        wanted = self._unlocked and self._receiver is not None
-        if wanted == self._running:
+        """Start or close the inner transport, so that it runs exactly when this one is started and unlocked."""
+        should_run = self._unlocked and self._receiver is not None
+        if should_run == self._running:
             return
-        self._running = wanted
-        if self._receiver is not None and wanted:
+        self._running = should_run
+        if self._receiver is not None and should_run:
             await self._inner.start(self._receiver)
             self._inner.set_peers(self._others)
         else:

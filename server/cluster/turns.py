@@ -1,4 +1,4 @@
-"""The role of a server that takes turns with others: only one of them can use their store at a time."""
+"""High availability with a shared store that only the server holding its lock can use."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ class _Server(LocalServer, Protocol):
 
 
 class Turns(Role):
-    """While another server has the store, this one only tells its status and the address of the active one."""
+    """The role of a server that waits for the store's lock. As a standby, it only reports its status and redirects to
+    the active server.
+    """
 
     reads_here = False
     _server: _Server
@@ -34,14 +36,14 @@ class Turns(Role):
     def __init__(self, server: _Server, store: ExclusiveStore) -> None:
         super().__init__(server)
         self._store = store
-        self.since = 0.0  # when it became active, in seconds since the epoch
+        self.since = 0.0  # Unix time at which it became active; 0 while it waits
 
     @property
     def follows(self) -> bool:
         return not self.since
 
     async def begin(self) -> None:
-        """Answer requests, since the store is open now. Raises StoreError."""
+        """Become active once the store is open, and publish this server's API address. Raises StoreError."""
         await self._store.announce(self._server.config.api_addr)
         self.since = self._server.clock.time()
 
@@ -58,9 +60,9 @@ class Turns(Role):
         return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
 
     async def leader_address(self) -> str:
-        """The API address of the active server. Empty if it is unknown, or that of this server, which waits."""
-        own = self._server.config.api_addr
+        """Return the active server's API address, or "" if it is unknown or is the stale address of this standby."""
+        own_address = self._server.config.api_addr
         if self.since:
-            return own
+            return own_address
         address = await self._store.leader_address()
-        return "" if address == own else address
+        return "" if address == own_address else address

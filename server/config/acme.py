@@ -11,27 +11,31 @@ from .listener import ListenerConfig
 from .model import StorageConfig
 
 _FOLDER = "certificates"
-_FILES = frozenset({".db", ".sqlite", ".sqlite3"})  # else the path of the store is a directory
+_FILES = frozenset({".db", ".sqlite", ".sqlite3"})  # any other storage path is a directory
 
 
 def with_files(listener: ListenerConfig, storage: StorageConfig | None) -> ListenerConfig:
-    """Add the file for the certificate and key to ``listener``. By default it is next to the store."""
+    """Return ``listener`` with the path of its ACME certificate and key file filled in. By default it is next to the
+    storage.
+    """
     if listener.tls_disable:
         return replace(listener, tls_acme_domains=())  # it needs no certificate
     if not listener.tls_acme_domains or listener.tls_cert_file or listener.tls_key_file:
         return listener
-    folder = listener.tls_acme_cache_path
-    if not folder and storage is not None and storage.options.get("path"):
+    directory = listener.tls_acme_cache_path
+    if not directory and storage is not None and storage.options.get("path"):
         path = Path(storage.options["path"])
-        folder = str((path.parent if path.suffix in _FILES and storage.type == "sqlite" else path) / _FOLDER)
-    if not folder:
+        directory = str((path.parent if path.suffix in _FILES and storage.type == "sqlite" else path) / _FOLDER)
+    if not directory:
         return listener
-    file = str(Path(folder) / f"{listener.tls_acme_domains[0].replace(':', '-')}.pem")
-    return replace(listener, tls_acme_cache_path=folder, tls_cert_file=file, tls_key_file=file)
+    file = str(Path(directory) / f"{listener.tls_acme_domains[0].replace(':', '-')}.pem")
+    return replace(listener, tls_acme_cache_path=directory, tls_cert_file=file, tls_key_file=file)
 
 
 def problems(listener: ListenerConfig) -> Iterable[str]:
-    """Find what prevents ``listener`` from getting a certificate. Call ``with_files`` first."""
+    """Yield the configuration errors that prevent ``listener`` from getting a certificate. Call ``with_cert_paths``
+    first.
+    """
     directory, domains = listener.tls_acme_ca_directory, listener.tls_acme_domains
     if bool(directory) != bool(domains):
         yield (
@@ -59,5 +63,5 @@ def problems(listener: ListenerConfig) -> Iterable[str]:
 
 
 def is_remote(listener: ListenerConfig) -> bool:
-    """Whether the certificate comes from an ACME server, and not from a pki mount of this server."""
+    """Return whether the certificate comes from an ACME server rather than from a PKI mount of this server."""
     return "://" in listener.tls_acme_ca_directory

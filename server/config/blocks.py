@@ -16,7 +16,7 @@ from .values import Kind
 _MISSPELT = 0.75
 """How similar a name must be to a directive, from 0 to 1, to be taken for a misspelling of it."""
 _OFF: tuple[Value, ...] = (False, "", "false", [])
-"""Values with which a directive asks for nothing."""
+"""Values that mean that a directive is disabled."""
 
 
 def with_lower_names(block: Block) -> Block:
@@ -24,8 +24,11 @@ def with_lower_names(block: Block) -> Block:
 
 
 class BlockReader:
-    """``problems`` are errors. ``notices`` are messages for the log, with their levels. ``unknown_names`` is the level
-    for directives that do not exist."""
+    """Reads directives from the blocks of one file, and collects ``problems`` (errors) and ``notices`` (log level and
+    message).
+
+    ``unknown_names`` is the level at which unknown directives are reported.
+    """
 
     unknown_names: known.Level = "warn"
 
@@ -35,21 +38,23 @@ class BlockReader:
         self.notices: list[tuple[str, str]] = []
 
     def problem(self, line: int, message: str) -> None:
+        """Record an error at a line of the file."""
         self.problems.append(at(self.source, line, message))
 
     def fields(
         self,
         cls: type[Any],
         block: Block,
-        where: str,
+        block_name: str,
         ignored: known.Known,
         blocks: tuple[str, ...] = (),
         protective: Container[str] = (),
     ) -> dict[str, Any]:
-        """Read the directives of ``cls`` in ``block``. Returns values by field name.
+        """Parse the directives that ``cls`` declares from ``block``, and return their values by field name.
 
-        Names that nobody knows are ignored with a warning, as in Vault. It is an error if such a name seems to be a
-        misspelling of a ``protective`` one: without it, the server would be less secure than the file says."""
+        Unknown names are ignored with a warning, as in Vault. A likely misspelling of a ``security_directives`` name is
+        an error instead, because the server would be less secure than the file intends.
+        """
         table = directives(cls)
         nested = {name.partition(".")[0] for name in table if "." in name}
         values: dict[str, Any] = {}
@@ -58,7 +63,7 @@ class BlockReader:
             if item.key in blocks:
                 continue
             if item.key not in table:
-                self.unknown(item, where, ignored, [*table, *nested, *blocks], protective)
+                self.unknown(item, block_name, ignored, [*table, *nested, *blocks], protective)
                 continue
             if item.key in seen:
                 first = seen[item.key]
@@ -73,7 +78,9 @@ class BlockReader:
         return values
 
     def flat(self, block: Block, nested: set[str]) -> Iterator[Item]:
-        """The items of a block. Those of nested blocks are named ``block.directive``. Names are in lower case."""
+        """Yield the items of a block with lower-case names. Items of the ``nested`` blocks are named
+        ``block.directive``.
+        """
         for item in with_lower_names(block).items:
             if item.key not in nested:
                 yield item
@@ -86,6 +93,9 @@ class BlockReader:
                     yield Item(f"{item.key}.{child.key}", child.labels, child.value, child.line)
 
     def read(self, item: Item, kind: Kind, values: dict[str, Any], name: str) -> None:
+        """Parse an item into ``values[name]``, or record an error. For directives that a release ignored, an invalid
+        value is only a warning.
+        """
         if item.labels:
             self.problem(item.line, f"{item.key} takes no label")
             return
@@ -105,8 +115,14 @@ class BlockReader:
             self.notices.append(("warn", at(self.source, item.line, f"{item.key} is {effect}: {error}")))
 
     def unknown(
-        self, item: Item, where: str, ignored: known.Known, names: list[str], protective: Container[str] = ()
+        self,
+        item: Item,
+        block_name: str,
+        ignored: known.Known,
+        names: list[str],
+        security_directives: Container[str] = (),
     ) -> None:
+        """Report an ignored or unknown directive at the appropriate level, and suggest a similar name."""
         level = self.unknown_names
         if item.key in ignored:
             level, reason = ignored[item.key]
@@ -116,11 +132,11 @@ class BlockReader:
         else:
             from difflib import get_close_matches  # few configurations need it
 
-            close = get_close_matches(item.key, [*names, *ignored], n=1)
-            hint = f'; did you mean "{close[0]}"?' if close else ""
-            place = f" in {where}" if where else ""
-            text = f'unknown directive "{item.key}"{place}{hint}'
-            if close and close[0] in protective and get_close_matches(item.key, close, cutoff=_MISSPELT):
+            matches = get_close_matches(item.key, [*names, *ignored], n=1)
+            hint = f'; did you mean "{matches[0]}"?' if matches else ""
+            location = f" in {block_name}" if block_name else ""
+            text = f'unknown directive "{item.key}"{location}{hint}'
+            if matches and matches[0] in security_directives and get_close_matches(item.key, matches, cutoff=_MISSPELT):
                 level = "error"
         if level == "error":
             self.problem(item.line, text)

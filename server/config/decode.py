@@ -47,7 +47,7 @@ _BLOCKS = ("storage", "backend", "ha_storage", "ha_backend", "listener", *_SEALS
            "initialize", "service_registration", "anomaly_detection",
            "kms_library", "apply")  # fmt: skip
 _PROTECTIVE = frozenset({*_BLOCKS, "default_lease_ttl", "max_lease_ttl", "unsafe_allow_api_audit_creation"})
-"""Without these, a server may store or permit something else than its file says."""
+"""If one of these is misspelled, the server may store or permit something other than the file intends."""
 _LOCKOUT_METHODS = ("all", *LOCKOUT_TYPES)
 _OWN_HEADERS = "x-vault-"
 
@@ -58,6 +58,7 @@ class _Decoder(BlockReader):
         self.root = with_lower_names(root)
 
     def document(self) -> dict[str, Any]:
+        """Return the values of all directives and blocks in the file. Raises ConfigError with all problems."""
         values = self.fields(ServerConfig, self.root, "", known.SERVER, _BLOCKS, _PROTECTIVE)
         blocks = {
             "storage": self.store("storage", "backend"),
@@ -79,19 +80,20 @@ class _Decoder(BlockReader):
         return values | {"notices": tuple(self.notices)}
 
     def each(self, key: str, read: Callable[..., T], labels: int = 1) -> tuple[T, ...]:
-        """Call ``read`` with the labels, the content and the line of each such block."""
+        """Call ``read`` with the labels, content and line of each block named ``key``, and return the results."""
         return tuple(read(*names, block, line) for names, block, line in self.labelled(key, labels))
 
     def single(self, key: str, cls: type[T], ignored: known.Known) -> T | None:
-        """Read the block without a label that may appear once."""
-        found = None
+        """Read an unlabelled block that may appear at most once."""
+        config = None
         for _, block, line in self.labelled(key, 0):
-            if found is not None:
+            if config is not None:
                 self.problem(line, f"only one {key} block is permitted in a file")
-            found = cls(**self.fields(cls, block, key, ignored))
-        return found
+            config = cls(**self.fields(cls, block, key, ignored))
+        return config
 
     def labelled(self, key: str, labels: int) -> Iterator[tuple[tuple[str, ...], Block, int]]:
+        """Yield the labels, content and line of each block named ``key``. Record an error if one is malformed."""
         try:
             yield from self.root.blocks(key, labels)
         except HclError as error:
@@ -99,10 +101,11 @@ class _Decoder(BlockReader):
             self.problem(error.line, f"{key} must be a block: {shape}")
 
     def store(self, *names: str) -> StorageConfig | None:
-        found = [each for name in names for each in self.labelled(name, 1)]
-        for _, _, line in found[1:]:
-            self.problem(line, f"only one {names[0]} block is permitted in a file; another is on line {found[0][2]}")
-        for (type_,), block, line in found[:1]:
+        """Read the single storage block, which may have any of ``names``."""
+        blocks = [entry for name in names for entry in self.labelled(name, 1)]
+        for _, _, line in blocks[1:]:
+            self.problem(line, f"only one {names[0]} block is permitted in a file; another is on line {blocks[0][2]}")
+        for (type_,), block, line in blocks[:1]:
             return StorageConfig(type=type_, options=OPTIONS.parse(block), origin=f"{self.source}:{line}")
         return None
 
@@ -118,17 +121,22 @@ class _Decoder(BlockReader):
 
     def own_headers_kept(self, headers: Headers, line: int) -> Headers:
         """Remove response headers that only the server itself may send. Vault ignores them, too."""
-        for name in {name for given in headers.values() for name in given if name.lower().startswith(_OWN_HEADERS)}:
+        for name in {
+            name
+            for status_headers in headers.values()
+            for name in status_headers
+            if name.lower().startswith(_OWN_HEADERS)
+        }:
             text = f"custom_response_headers: {name} is left out, since {_OWN_HEADERS} is for the server's own"
             self.notices.append(("warn", at(self.source, line, text)))
         return {
-            status: {name: value for name, value in given.items() if not name.lower().startswith(_OWN_HEADERS)}
-            for status, given in headers.items()
+            status: {name: value for name, value in status_headers.items() if not name.lower().startswith(_OWN_HEADERS)}
+            for status, status_headers in headers.items()
         }
 
     def audit(self, type_: str, path: str, block: Block, line: int) -> AuditConfig:
-        given = self.fields(AuditConfig, block, "audit", {}, protective=directives(AuditConfig))
-        return AuditConfig(**{"type": type_, "path": path} | given, origin=f"{self.source}:{line}")
+        values = self.fields(AuditConfig, block, "audit", {}, protective=directives(AuditConfig))
+        return AuditConfig(**{"type": type_, "path": path} | values, origin=f"{self.source}:{line}")
 
     def apply(self, path: str, block: Block, line: int) -> ApplyConfig:
         values = self.fields(ApplyConfig, block, "apply", {}, protective=directives(ApplyConfig))
@@ -142,6 +150,7 @@ class _Decoder(BlockReader):
             return ()
 
     def kms_library(self, type_: str, block: Block, line: int) -> tuple[str, str]:
+        """Read a ``kms_library`` block and return its name and library path."""
         options = OPTIONS.parse(block)
         if type_ != "pkcs11" or options.keys() != {"name", "library"}:
             self.problem(line, 'kms_library must be a block: kms_library "pkcs11" { name = "..." library = "..." }')
@@ -160,12 +169,12 @@ class _Decoder(BlockReader):
         return None
 
     def seal(self, type_: str, block: Block, line: int) -> SealConfig:
-        own: dict[str, Any] = {}
+        common_fields: dict[str, Any] = {}
         for item in block.items:
             if item.key in _SEAL_FIELDS:
-                self.read(item, _SEAL_FIELDS[item.key], own, item.key)
+                self.read(item, _SEAL_FIELDS[item.key], common_fields, item.key)
         options = Block(tuple(item for item in block.items if item.key not in _SEAL_FIELDS), block.line)
-        return SealConfig(type=type_, options=OPTIONS.parse(options), origin=f"{self.source}:{line}", **own)
+        return SealConfig(type=type_, options=OPTIONS.parse(options), origin=f"{self.source}:{line}", **common_fields)
 
 
 _SEAL_FIELDS = {"disabled": FLAG, "name": TEXT, "priority": NATURAL}

@@ -35,37 +35,44 @@ def directive(
     forwarded: Any = MISSING,
     secret: bool = False,
 ) -> Any:
-    """A field that is read from the directive with its own name, or from one of ``names``.
+    """Declare a dataclass field that is read from the directive of the same name, or from one of ``names``.
 
     ``telemetry.x`` is the directive ``x`` in the nested block ``telemetry``. ``example`` is a value as users write it;
-    flags need none. ``reloads``: whether SIGHUP applies a change, and not only a restart. ``forwarded``: the value for
-    requests that another process forwards, if that one has done already what the setting says.
+    flags need none. ``reloads`` means that SIGHUP applies a change without a restart. ``forwarded`` is the value for
+    requests that another process forwards, if that process has already enforced the setting. ``secret`` hides the value
+    from ``repr``.
     """
     metadata = {"kind": kind, "names": names, "example": example, "reloads": reloads, "forwarded": forwarded}
-    if default is NONE:  # a mapping is not hashable, which dataclasses take for mutable
+    if default is NONE:  # dataclasses reject unhashable defaults as mutable
         return field(default_factory=none, repr=not secret, metadata=metadata)
     return field(default=default, repr=not secret, metadata=metadata)
 
 
 def directives(cls: type[Any]) -> dict[str, tuple[Field[Any], Kind]]:
-    """The directives of ``cls``: every accepted name, with its field and kind."""
+    """Return the field and kind of every directive name that ``cls`` accepts."""
     return {
-        name: (each, each.metadata["kind"])
-        for each in fields(cls)
-        if "kind" in each.metadata
-        for name in (each.metadata["names"] or (each.name,))
+        name: (config_field, config_field.metadata["kind"])
+        for config_field in fields(cls)
+        if "kind" in config_field.metadata
+        for name in (config_field.metadata["names"] or (config_field.name,))
     }
 
 
 def reloaded_settings(config: Any) -> dict[str, Any]:
-    return {each.name: getattr(config, each.name) for each in fields(config) if each.metadata.get("reloads")}
+    """Return the values of the settings that SIGHUP can reload, by field name."""
+    return {
+        config_field.name: getattr(config, config_field.name)
+        for config_field in fields(config)
+        if config_field.metadata.get("reloads")
+    }
 
 
 def settings_when_forwarded(cls: type[Any]) -> dict[str, Any]:
+    """Return the overrides that apply to forwarded requests, by field name."""
     return {
-        each.name: each.metadata["forwarded"]
-        for each in fields(cls)
-        if each.metadata.get("forwarded", MISSING) is not MISSING
+        config_field.name: config_field.metadata["forwarded"]
+        for config_field in fields(cls)
+        if config_field.metadata.get("forwarded", MISSING) is not MISSING
     }
 
 
@@ -76,5 +83,5 @@ def as_json(value: Any) -> Any:
 
 def settings_from_json(cls: type[Any], values: Mapping[str, Any]) -> dict[str, Any]:
     """Restore the values of settings that another process has sent as JSON."""
-    kinds = {each.name: kind for each, kind in directives(cls).values()}
+    kinds = {config_field.name: kind for config_field, kind in directives(cls).values()}
     return {name: value if value is None else kinds[name].parse(value) for name, value in values.items()}

@@ -1,4 +1,4 @@
-"""Directives that have no effect here, or not the configured one. The log names them."""
+"""Log messages about directives that have no effect, or not the configured one."""
 
 from __future__ import annotations
 
@@ -42,15 +42,15 @@ _URL = re.compile(r"https?://[^/]", re.IGNORECASE)
 
 
 def without_effect(config: ServerConfig) -> Iterator[tuple[str, str]]:
-    """Log level and text for each configured directive that has no effect, or only a part of it."""
-    where = ", ".join(config.sources) or "configuration"
-    alone = config.storage is None or config.storage.type != "raft"
-    reasons = SERVER | (ALONE if alone else {}) | (TRACED if config.telemetry.otlp_endpoint else {})
+    """Yield a log level and a message for each configured directive that has no effect or only a partial one."""
+    source = ", ".join(config.sources) or "configuration"
+    standalone = config.storage is None or config.storage.type != "raft"
+    reasons = SERVER | (ALONE if standalone else {}) | (TRACED if config.telemetry.otlp_endpoint else {})
     reasons |= MACOS if sys.platform == "darwin" else {}
-    yield from _set(config, ServerConfig(), reasons, where)
-    yield from _set(config.telemetry, TelemetryConfig(), TELEMETRY, where)
-    yield from (("warn", text) for text in _unwise(config, where))
-    if alone:
+    yield from _set(config, ServerConfig(), reasons, source)
+    yield from _set(config.telemetry, TelemetryConfig(), TELEMETRY, source)
+    yield from (("warn", text) for text in _unwise(config, source))
+    if standalone:
         for listener in config.listeners:
             yield from _set(listener, ListenerConfig(), LISTENER, listener.origin)
 
@@ -58,8 +58,8 @@ def without_effect(config: ServerConfig) -> Iterator[tuple[str, str]]:
 def unauthenticated_access_warning(config: ServerConfig) -> str:
     """Return a warning if a listener serves generate-root or rekey without a token, and otherwise ""."""
     served = {
-        "generate-root": any(not each.disable_unauthed_generate_root_endpoints for each in config.listeners),
-        "rekey": any(not each.disable_unauthed_rekey_endpoints for each in config.listeners),
+        "generate-root": any(not listener.disable_unauthed_generate_root_endpoints for listener in config.listeners),
+        "rekey": any(not listener.disable_unauthed_rekey_endpoints for listener in config.listeners),
     }
     names = [name for name, is_served in served.items() if is_served and not config.needs_token(name)]
     if not names:
@@ -70,34 +70,36 @@ def unauthenticated_access_warning(config: ServerConfig) -> str:
     )
 
 
-def _unwise(config: ServerConfig, where: str) -> Iterator[str]:
-    """Values that do not act as they say, or not safely."""
+def _unwise(config: ServerConfig, source: str) -> Iterator[str]:
+    """Yield a warning for each value that is unsafe or does not behave as written."""
     if config.api_addr and not _URL.match(config.api_addr):
-        yield f"{where}: api_addr: {config.api_addr!r} is no URL, so clients cannot use it: write https://HOST:PORT"
+        yield f"{source}: api_addr: {config.api_addr!r} is no URL, so clients cannot use it: write https://HOST:PORT"
     for name in config.enable_unauthenticated_access or ():
         if name not in SHARE_OPERATIONS:
             names = " and ".join(SHARE_OPERATIONS)
-            yield f"{where}: enable_unauthenticated_access: {name[:64]!r} opens nothing: the names are {names}"
+            yield f"{source}: enable_unauthenticated_access: {name[:64]!r} opens nothing: the names are {names}"
     for listener in config.listeners:
-        at, depth = listener.origin, listener.max_json_depth
+        origin, depth = listener.origin, listener.max_json_depth
         if listener.proxy_protocol_behavior and listener.type == "unix":
-            yield f"{at}: proxy_protocol_behavior has no effect on a Unix socket"
+            yield f"{origin}: proxy_protocol_behavior has no effect on a Unix socket"
         elif listener.proxy_protocol_behavior == "use_always":
             yield (
-                f"{at}: proxy_protocol_behavior = use_always lets every client choose its own address: use "
+                f"{origin}: proxy_protocol_behavior = use_always lets every client choose its own address: use "
                 "deny_unauthorized with proxy_protocol_authorized_addrs"
             )
         if listener.tls_min_version < "tls12" and not listener.tls_disable:
             yield (
-                f"{at}: tls_min_version = {listener.tls_min_version} acts as tls12: older versions are insecure and "
+                f"{origin}: tls_min_version = {listener.tls_min_version} acts as tls12: older versions are insecure "
+                "and "
                 "not offered"
             )
         if not 0 <= depth <= MAX_DEPTH:
-            yield f"{at}: max_json_depth = {depth} acts as {MAX_DEPTH}, which is as much as there is"
+            yield f"{origin}: max_json_depth = {depth} acts as {MAX_DEPTH}, which is as much as there is"
 
 
-def _set(config: Any, defaults: Any, reasons: Reasons, where: str) -> Iterator[tuple[str, str]]:
-    for each in fields(config):
-        if each.name in reasons and getattr(config, each.name) != getattr(defaults, each.name):
-            level, reason = reasons[each.name]
-            yield level, f"{where}: {each.name} has no effect: {reason}"
+def _set(config: Any, defaults: Any, reasons: Reasons, source: str) -> Iterator[tuple[str, str]]:
+    """Yield a log level and a message for each field in ``reasons`` that is not at its default."""
+    for config_field in fields(config):
+        if config_field.name in reasons and getattr(config, config_field.name) != getattr(defaults, config_field.name):
+            level, reason = reasons[config_field.name]
+            yield level, f"{source}: {config_field.name} has no effect: {reason}"

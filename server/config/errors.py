@@ -1,4 +1,4 @@
-"""Errors in a configuration, with their place."""
+"""Configuration errors, with their file and line."""
 
 from __future__ import annotations
 
@@ -12,4 +12,5 @@ class ConfigError(Exception):
 
 
 def at(source: str, line: int, message: str) -> str:
+    """Prefix a message with its file and line."""
     return f"{source}:{line}: {message}"

@@ -20,7 +20,9 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FirstRequest:
-    """Each of the ``fields`` is a value, or a mapping with ``eval_source`` that refers to a value."""
+    """One request of an ``initialize`` block. Each of its ``fields`` is a value, or a mapping with ``eval_source`` that
+    refers to one.
+    """
 
     block: str
     name: str
@@ -33,26 +35,27 @@ class FirstRequest:
 
 
 def first_requests(block: str, content: Block, source: str, line: int) -> Iterator[FirstRequest]:
-    """Parse an ``initialize`` block. What it applies is the last request, named ``apply``. Raises ValueError and
-    HclError."""
+    """Parse an ``initialize`` block into requests. Its ``apply`` directive becomes a final request named ``apply``.
+    Raises ValueError or HclError.
+    """
     if unknown := sorted({item.key for item in content.items} - {"request", APPLY}):
         raise ValueError(f'initialize "{block}" holds request blocks, not {", ".join(unknown)}')
-    for (name,), request, at in content.blocks("request", 1):
-        where = f'initialize "{block}", request "{name}"'
+    for (name,), request, request_line in content.blocks("request", 1):
+        label = f'initialize "{block}", request "{name}"'
         if not (_NAME.fullmatch(block) and _NAME.fullmatch(name)):
-            raise ValueError(f"{where}: names have letters, digits, _ and - only")
+            raise ValueError(f"{label}: names have letters, digits, _ and - only")
         fields = plain(request)
         if unknown := sorted(set(fields) - set(_FIELDS)):
-            raise ValueError(f"{where}: no such field: {', '.join(unknown)}")
-        if missing := [each for each in ("operation", "path") if not fields.get(each)]:
-            raise ValueError(f"{where} needs {missing[0]}")
+            raise ValueError(f"{label}: no such field: {', '.join(unknown)}")
+        if missing := [required for required in ("operation", "path") if not fields.get(required)]:
+            raise ValueError(f"{label} needs {missing[0]}")
         if isinstance(fields["operation"], str) and fields["operation"] not in OPERATIONS:
-            raise ValueError(f"{where}: operation is one of {', '.join(OPERATIONS)}")
+            raise ValueError(f"{label}: operation is one of {', '.join(OPERATIONS)}")
         for reference in references(fields):
-            given = reference["eval_source"]
-            if given not in SOURCES:
-                raise ValueError(f"{where}: eval_source is one of {', '.join(SOURCES)}, not {given}")
-        yield FirstRequest(block=block, name=name, fields=fields, origin=f"{source}:{at or line}")
+            eval_source = reference["eval_source"]
+            if eval_source not in SOURCES:
+                raise ValueError(f"{label}: eval_source is one of {', '.join(SOURCES)}, not {eval_source}")
+        yield FirstRequest(block=block, name=name, fields=fields, origin=f"{source}:{request_line or line}")
     for item in content.all(APPLY):
         if not isinstance(item.value, str) or not item.value:
             raise ValueError(f'initialize "{block}": apply is the path of a folder with files that describe the server')
@@ -60,12 +63,12 @@ def first_requests(block: str, content: Block, source: str, line: int) -> Iterat
 
 
 def references(value: Any) -> Iterator[Mapping[str, Any]]:
-    """All mappings in ``value`` that stand for a value from elsewhere."""
+    """Yield every mapping with ``eval_source`` in ``value``, recursively."""
     if isinstance(value, dict):
         if "eval_source" in value:
             yield value
-        for each in value.values():
-            yield from references(each)
+        for child in value.values():
+            yield from references(child)
     elif isinstance(value, list):
-        for each in value:
-            yield from references(each)
+        for child in value:
+            yield from references(child)

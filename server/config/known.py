@@ -1,8 +1,8 @@
 """Directives of Vault and OpenBao that this server ignores, with the reason.
 
-A configuration that works with Vault therefore also works here. The levels ``debug`` and ``warn`` are those at which
-the reason is logged. With the level ``error``, the server does not start unless the directive is switched off: it would
-accept other clients than the file says.
+A configuration that works with Vault therefore also works here. ``debug`` and ``warn`` are the levels at which the
+reason is logged. At the level ``error``, the server does not start unless the directive is disabled, because it would
+accept other clients than the file intends.
 """
 
 from __future__ import annotations
@@ -16,7 +16,9 @@ Known: TypeAlias = "dict[str, tuple[Level, str]]"
 
 
 def _known(**levels: dict[str, str]) -> Known:
-    """``levels`` has the names of directives, separated by spaces, with the reason for all of them."""
+    """Build a table of ignored directives. Each keyword is a level, and maps space-separated directive names to their
+    reason.
+    """
     return {
         name: (level, reason)  # type: ignore[misc]
         for level, reasons in levels.items()
@@ -112,5 +114,5 @@ ONCE_IGNORED: Final[dict[str, Value | None]] = {
     "enable_unauthenticated_access": [],
     "static_secret_token_capability_refresh_behavior": "pessimistic",
 }  # fmt: skip
-"""Directives that a release ignored. It started with any value for them, so an invalid one is only a warning. If the
-default is the permissive choice, the restrictive value given here is used instead."""
+"""Directives that an earlier release ignored. It started with any value for them, so an invalid one is only a warning.
+If the default is the permissive choice, the restrictive value given here is used instead."""

@@ -206,12 +206,14 @@ class ListenerConfig:
 
     @property
     def idle_seconds(self) -> float:
+        """The idle timeout, which falls back to the read timeouts if it is 0."""
         return self.http_idle_timeout or self.http_read_timeout or self.http_read_header_timeout
 
     def response_headers(self, status: int) -> dict[str, str]:
-        """The configured headers for a status. An exact code has precedence over its class, and a class over
-        ``default``."""
-        found: dict[str, str] = {}
+        """Return the configured headers for a status. An exact code takes precedence over its class, and a class over
+        ``default``.
+        """
+        headers: dict[str, str] = {}
         for key in ("default", f"{status // 100}xx", str(status)):
-            found.update(self.custom_response_headers.get(key, NONE))
-        return found
+            headers.update(self.custom_response_headers.get(key, NONE))
+        return headers

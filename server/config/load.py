@@ -24,6 +24,7 @@ _T = TypeVar("_T")
 
 
 def variable(name: str, environ: Mapping[str, str] = os.environ) -> str:
+    """Return the environment variable ``BAO_<name>``, or else ``VAULT_<name>``, or ""."""
     return environ.get(f"BAO_{name}") or environ.get(f"VAULT_{name}") or ""
 
 
@@ -31,19 +32,19 @@ def load(paths: Iterable[str], environ: Mapping[str, str] = os.environ) -> Serve
     """Read files, and directories of ``*.hcl`` and ``*.json`` files. Raises ConfigError with all problems."""
     paths = tuple(paths)
     config = _with_environment(_merged(decode_each(paths, decode, environ), paths), environ)
-    return replace(config, listeners=tuple(acme.with_files(each, config.storage) for each in config.listeners))
+    return replace(config, listeners=tuple(acme.with_files(listener, config.storage) for listener in config.listeners))
 
 
 def decode_each(
     paths: Iterable[str], decoder: Callable[[str, str], _T], environ: Mapping[str, str] = os.environ
 ) -> list[_T]:
     """Call ``decoder`` with the text and name of each file. Raises ConfigError with the problems of all files."""
-    checks = _from_environment("ENABLE_FILE_PERMISSIONS_CHECK", environ)
+    check_permissions = _from_environment("ENABLE_FILE_PERMISSIONS_CHECK", environ)
     documents: list[_T] = []
     problems: list[str] = []
-    for file in _files(tuple(paths), checks):
+    for file in _files(tuple(paths), check_permissions):
         try:
-            documents.append(decoder(_read(file, checks), str(file)))
+            documents.append(decoder(_read(file, check_permissions), str(file)))
         except ConfigError as error:
             problems += error.problems
     if problems:
@@ -51,15 +52,15 @@ def decode_each(
     return documents
 
 
-def _files(paths: tuple[str, ...], checks: bool) -> Iterable[Path]:
-    """Every file once, in the given order. Files in a directory are sorted by name."""
+def _files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Path]:
+    """Yield each configuration file once, in the given order. Files in a directory are sorted by name."""
     if "" in paths:  # not the current directory
         raise ConfigError("-config is empty: name a file or a directory")
     seen: set[Path] = set()
     for path in map(Path, paths):
         files = [path]
         if path.is_dir():
-            if checks:
+            if check_permissions:
                 _check_permissions(path)
             files = sorted(filter(_is_configuration, path.iterdir()))
             if not files:
@@ -71,13 +72,14 @@ def _files(paths: tuple[str, ...], checks: bool) -> Iterable[Path]:
 
 
 def _is_configuration(file: Path) -> bool:
-    editors_own = file.name.startswith((".", "#"))
-    return file.suffix.lower() in (".hcl", ".json") and file.is_file() and not editors_own
+    is_editor_file = file.name.startswith((".", "#"))
+    return file.suffix.lower() in (".hcl", ".json") and file.is_file() and not is_editor_file
 
 
-def _read(file: Path, checks: bool) -> str:
+def _read(file: Path, check_permissions: bool) -> str:
+    """Return the text of a configuration file. Raises ConfigError."""
     try:
-        if checks:
+        if check_permissions:
             _check_permissions(file)
         return decoded(file.read_bytes())
     except FileNotFoundError:
@@ -89,7 +91,7 @@ def _read(file: Path, checks: bool) -> str:
 
 
 def _check_permissions(path: Path) -> None:
-    """For VAULT_ENABLE_FILE_PERMISSIONS_CHECK: only root and this user may change the configuration."""
+    """Raise ConfigError unless only root and this user can modify ``path`` (VAULT_ENABLE_FILE_PERMISSIONS_CHECK)."""
     info = path.stat()
     if info.st_uid not in (0, os.getuid()):
         raise ConfigError(f"{path}: belongs to user {info.st_uid}; let it belong to root or to the server's user")
@@ -98,17 +100,19 @@ def _check_permissions(path: Path) -> None:
 
 
 def _merged(documents: list[dict[str, Any]], sources: tuple[str, ...]) -> ServerConfig:
-    """Merge files: lists are joined, a later block replaces an earlier one, and values are merged by their kind."""
-    merges = {each.name: kind.merge for each, kind in directives(ServerConfig).values()}
+    """Merge the decoded files and fill in defaults. Lists are concatenated, a later block replaces an earlier one, and
+    values are merged by their kind.
+    """
+    merges = {config_field.name: kind.merge for config_field, kind in directives(ServerConfig).values()}
     values: dict[str, Any] = {}
     for document in documents:
         for name, value in document.items():
             values[name] = merges.get(name, _joined)(values[name], value) if name in values else value
     lockouts: dict[str, dict[str, Any]] = {}
-    for method, given in values.get("user_lockouts", ()):
-        lockouts.setdefault(method, {}).update(given)
-    everywhere = lockouts.get("all", {})
-    values["user_lockouts"] = {method: UserLockoutConfig(**everywhere | given) for method, given in lockouts.items()}
+    for method, settings in values.get("user_lockouts", ()):
+        lockouts.setdefault(method, {}).update(settings)
+    shared = lockouts.get("all", {})
+    values["user_lockouts"] = {method: UserLockoutConfig(**shared | settings) for method, settings in lockouts.items()}
     values["kms_libraries"] = dict(values.get("kms_libraries", ()))
     config = ServerConfig(sources=sources, **values)
     config = replace(
@@ -117,16 +121,19 @@ def _merged(documents: list[dict[str, Any]], sources: tuple[str, ...]) -> Server
     default_ttl = config.default_lease_ttl
     if not values.get("default_lease_ttl"):
         default_ttl = min(default_ttl, config.max_lease_ttl)
-    listeners = tuple(completed_listener(each, config.default_max_request_duration) for each in config.listeners)
+    listeners = tuple(
+        completed_listener(listener, config.default_max_request_duration) for listener in config.listeners
+    )
     return replace(config, listeners=listeners, default_lease_ttl=default_ttl)
 
 
 def _joined(first: Any, second: Any) -> Any:
+    """Merge two blocks: concatenate tuples, and otherwise keep the second."""
     return first + second if isinstance(first, tuple) else second
 
 
 def _zero_is_default(config: ServerConfig | ListenerConfig, names: Iterable[str]) -> dict[str, Any]:
-    """As in Vault, a limit of 0 means the default."""
+    """Return the defaults of those ``names`` that are set to 0, which means the default, as in Vault."""
     return {name: getattr(type(config)(), name) for name in names if getattr(config, name) == 0}
 
 
@@ -138,7 +145,7 @@ _LIMITS = tuple(
 
 
 def completed_listener(listener: ListenerConfig, seconds: float) -> ListenerConfig:
-    """Fill in the defaults. ``seconds`` is the default time limit of a request."""
+    """Return ``listener`` with its defaults filled in. ``seconds`` is the default request timeout."""
     return replace(
         listener,
         role="metrics_only" if listener.metrics_only else listener.role,
@@ -150,7 +157,7 @@ def completed_listener(listener: ListenerConfig, seconds: float) -> ListenerConf
     )
 
 
-# These win over the files.
+# These environment variables override the files.
 _VARIABLES = {
     "API_ADDR": "api_addr",
     "CLUSTER_ADDR": "cluster_addr",
@@ -170,6 +177,7 @@ _STORE_VARIABLES = {
 
 
 def _from_environment(name: str, environ: Mapping[str, str], parse: Callable[[str], Any] = parse_bool) -> Any:
+    """Parse an environment variable, by default as a boolean. Raises ConfigError."""
     try:
         return parse(variable(name, environ))
     except ValueError as error:
@@ -177,10 +185,12 @@ def _from_environment(name: str, environ: Mapping[str, str], parse: Callable[[st
 
 
 def _given(name: str, environ: Mapping[str, str]) -> str:
+    """Return the full name, ``BAO_...`` or ``VAULT_...``, under which a variable is set."""
     return f"BAO_{name}" if environ.get(f"BAO_{name}") else f"VAULT_{name}"
 
 
 def _with_environment(config: ServerConfig, environ: Mapping[str, str]) -> ServerConfig:
+    """Return ``config`` with the overrides from the environment applied."""
     table = directives(ServerConfig)
     values: dict[str, Any] = {}
     for name, target in _VARIABLES.items():
@@ -208,22 +218,25 @@ def parse_directive(name: str, raw: str | int) -> Any:
 
 
 def check(config: ServerConfig, *, here: bool = True) -> ServerConfig:
-    """Return ``config``, or raise ConfigError with all problems. ``here``: templates must have a result here."""
+    """Validate and return ``config``, or raise ConfigError with all problems.
+
+    With ``check_addresses``, address templates must resolve on this machine.
+    """
     problems = []
-    where = ", ".join(config.sources) or "configuration"
+    source = ", ".join(config.sources) or "configuration"
     if config.storage is None:
-        problems.append(f'{where}: no storage: add a storage block, such as storage "sqlite" {{ path = "caveau.db" }}')
+        problems.append(f'{source}: no storage: add a storage block, such as storage "sqlite" {{ path = "caveau.db" }}')
     if not config.listeners:
-        problems.append(f'{where}: no listener: add a block such as listener "tcp" {{ address = "127.0.0.1:8200" }}')
+        problems.append(f'{source}: no listener: add a block such as listener "tcp" {{ address = "127.0.0.1:8200" }}')
     if config.default_lease_ttl > config.max_lease_ttl:
-        problems.append(f"{where}: default_lease_ttl is larger than max_lease_ttl")
+        problems.append(f"{source}: default_lease_ttl is larger than max_lease_ttl")
     problems += _seal_problems(config)
     if config.first_requests and not any(seal.opens for seal in config.active_seals):
-        where_it_is = config.first_requests[0].origin
-        problems.append(f"{where_it_is}: initialize needs a seal that opens by itself, such as static or transit")
-    if len({(each.block, each.name) for each in config.first_requests}) < len(config.first_requests):
-        problems.append(f"{where}: two requests of initialize blocks have one name")
-    for unknown in set(config.asked_again) - {each.path for each in config.first_requests}:
+        origin = config.first_requests[0].origin
+        problems.append(f"{origin}: initialize needs a seal that opens by itself, such as static or transit")
+    if len({(request.block, request.name) for request in config.first_requests}) < len(config.first_requests):
+        problems.append(f"{source}: two requests of initialize blocks have one name")
+    for unknown in set(config.asked_again) - {request.path for request in config.first_requests}:
         problems.append(f"-initialize-again={unknown}: the initialize blocks have no such request")
     problems += _audit_problems(config)
     if here:
@@ -253,10 +266,10 @@ def _seal_problems(config: ServerConfig) -> Iterable[str]:
 
 
 def not_here(config: ServerConfig) -> Iterable[str]:
-    """Find templates that have no address on this machine."""
-    where = ", ".join(config.sources) or "configuration"
+    """Yield an error for each address template that does not resolve on this machine."""
+    source = ", ".join(config.sources) or "configuration"
     for origin, block, names in (
-        (where, config, ("api_addr", "cluster_addr")),
+        (source, config, ("api_addr", "cluster_addr")),
         *((listener.origin, listener, ("address", "cluster_address")) for listener in config.listeners),
     ):
         for name in names:
@@ -276,7 +289,7 @@ def _audit_problems(config: ServerConfig) -> Iterable[str]:
 
 
 def listener_problems(listener: ListenerConfig) -> Iterable[str]:
-    """Find what is missing in a listener, or does not fit together."""
+    """Yield an error for each missing or contradictory setting of a listener."""
     if listener.type == "unix":
         if not listener.address:
             yield "a unix listener needs an address, the path of its socket"
@@ -306,7 +319,9 @@ def listener_problems(listener: ListenerConfig) -> Iterable[str]:
 
 
 def cluster_address(listener: ListenerConfig) -> str:
-    """Where other nodes reach the server: by default at the next port. The system chooses one instead of port 0."""
+    """Return the listener's cluster address, by default one port above its API address. Port 0 stays 0, so that the OS
+    picks one.
+    """
     if listener.cluster_address:
         return listener.cluster_address
     host, port = split_address(listener.address)

@@ -1,4 +1,4 @@
-"""The configuration as values."""
+"""The dataclasses that hold the server's configuration."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ HOURS = 3600.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StorageConfig:
-    """A store. ``type`` is the name of its entry point. The options may be secret."""
+    """A storage backend. ``type`` is the name of its entry point. The options may be secret."""
 
     type: str
     options: Mapping[str, str] = field(default_factory=none, repr=False)
@@ -102,7 +102,7 @@ class UserLockoutConfig:
     """time without a failed login after which counting starts again"""
     disable_lockout: bool = directive(FLAG, False)
     """never lock out"""
-    is_final: bool = False  # whether mounts cannot be tuned to another ``disable_lockout``
+    is_final: bool = False  # whether tuning a mount cannot override ``disable_lockout``
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,7 +139,7 @@ class TelemetryConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegistrationConfig:
-    """The pod that the server labels with its state. Empty values are found in the pod itself."""
+    """The Kubernetes pod that the server labels with its state. Empty values are detected from inside the pod."""
 
     namespace: str = directive(TEXT, "", example='"vault"')
     """the namespace of the pod; where unset, `VAULT_K8S_NAMESPACE` or that of its service account"""
@@ -149,7 +149,7 @@ class RegistrationConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AnomalyDetectionConfig:
-    """When requests are unusual. The numbers are for five minutes."""
+    """The thresholds for anomaly detection. Counts are per five minutes."""
 
     disabled: bool = directive(FLAG, False)
     """do not look for unusual requests"""
@@ -163,7 +163,7 @@ class AnomalyDetectionConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApplyConfig:
-    """A folder with files that describe the server. ``path`` is the label of the block."""
+    """A directory of declarative configuration that the server applies. ``path`` is the label of the block."""
 
     path: str
     mode: str = directive(choice("mend", "report"), "mend", example='"report"')
@@ -198,7 +198,7 @@ class ServerConfig:
     audits: tuple[AuditConfig, ...] = ()
     applied: tuple[ApplyConfig, ...] = ()
     first_requests: tuple[FirstRequest, ...] = ()
-    asked_again: tuple[str, ...] = ()  # -initialize-again: those that an initialized server executes once more
+    asked_again: tuple[str, ...] = ()  # -initialize-again: the requests that an initialized server runs again
     user_lockouts: Mapping[str, UserLockoutConfig] = field(default_factory=none)
     disable_user_lockout: bool | None = None  # from the environment, for all auth methods and mounts
     checks_file_permissions: bool = False  # from the environment
@@ -281,7 +281,7 @@ class ServerConfig:
     """add the host's name to every answer, in the header `X-Vault-Hostname`"""
     enable_response_header_raft_node_id: bool = directive(ANY_FLAG, False)
     """add the id of the [cluster](cluster.md) node to every answer, in the header `X-Vault-Raft-Node-Id`"""
-    # Vault allows it and so do we; OpenBao does not unless this says so.
+    # Allowed by default, as in Vault. OpenBao denies it by default.
     unsafe_allow_api_audit_creation: bool = directive(FLAG, True)
     """allow `sys/audit` to enable [audit devices](audit.md); if false, only this file can"""
     allow_audit_log_prefixing: bool = directive(ANY_FLAG, False)
@@ -293,7 +293,7 @@ class ServerConfig:
     clouds, and external plugins, such as `["team"]`; `"*"` for all"""
     plugins_for_all_namespaces: tuple[str, ...] = directive(STRINGS, (), example='["kerberos"]')
     """names of [external plugins](vault-plugins.md#namespaces) that every namespace may use"""
-    # Vault 2 needs a token unless this says otherwise; older versions, and so we, need none unless it is set.
+    # Vault 2 requires a token by default. Like older versions, Caveau requires none unless this is set.
     enable_unauthenticated_access: tuple[str, ...] | None = directive(
         STRINGS, None, example='["generate-root"]', reloads=True
     )
@@ -303,28 +303,29 @@ class ServerConfig:
     @property
     def active_seals(self) -> tuple[SealConfig, ...]:
         """The enabled seals, in the order in which they are tried."""
-        active = (each for each in self.seals if not each.disabled and each.type != PEER)
-        return tuple(sorted(active, key=lambda each: each.priority or math.inf))
+        active = (seal for seal in self.seals if not seal.disabled and seal.type != PEER)
+        return tuple(sorted(active, key=lambda seal: seal.priority or math.inf))
 
     @property
     def opens_peers(self) -> bool:
-        return any(each.type == PEER and not each.disabled for each in self.seals)
+        """Whether ``seal "peer"`` is enabled."""
+        return any(seal.type == PEER and not seal.disabled for seal in self.seals)
 
     def needs_token(self, operation: str) -> bool:
-        """Whether holders of key shares need a token for one of ``SHARE_OPERATIONS``."""
-        opened = self.enable_unauthenticated_access
-        return opened is not None and operation not in opened
+        """Return whether holders of key shares need a token for one of ``SHARE_OPERATIONS``."""
+        unauthenticated = self.enable_unauthenticated_access
+        return unauthenticated is not None and operation not in unauthenticated
 
     def allows_server_credentials(self, namespace: str) -> bool:
-        """Whether mounts in a namespace, such as ``team/``, may use the server's own credentials for clouds."""
+        """Return whether mounts in a namespace, such as ``team/``, may use the server's own cloud credentials."""
         return not namespace or any(
             name == "*" or namespace.startswith(f"{name.strip('/')}/")
             for name in self.namespaces_with_server_credentials
         )
 
     def user_lockout(self, method: str) -> UserLockoutConfig:
-        """The lockout settings for a type of auth method: from its own block, from ``all``, or the defaults."""
-        found = self.user_lockouts.get(method) or self.user_lockouts.get("all") or UserLockoutConfig()
+        """Return the lockout settings for a type of auth method: from its own block, from ``all``, or the defaults."""
+        lockout = self.user_lockouts.get(method) or self.user_lockouts.get("all") or UserLockoutConfig()
         if self.disable_user_lockout is None:
-            return found
-        return replace(found, disable_lockout=self.disable_user_lockout, is_final=True)
+            return lockout
+        return replace(lockout, disable_lockout=self.disable_user_lockout, is_final=True)

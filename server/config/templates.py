@@ -59,7 +59,7 @@ def render(text: str, places: Places | None = None) -> str:
 
 
 def _interfaces() -> list[Place]:
-    """The addresses of this machine, in the order of the system."""
+    """Return the addresses of this machine's interfaces, in the order of their indexes."""
     import psutil  # few configurations have templates
 
     order = {name: number for number, name in socket.if_nameindex()}
@@ -67,22 +67,23 @@ def _interfaces() -> list[Place]:
     return [
         Place(
             name,
-            ip_interface(f"{each.address.partition('%')[0]}/{_bits(each.netmask)}".rstrip("/")),
+            ip_interface(f"{address.address.partition('%')[0]}/{_bits(address.netmask)}".rstrip("/")),
             frozenset(states[name].flags.split(",")),
             name == default,
         )
         for name, addresses in sorted(psutil.net_if_addrs().items(), key=lambda item: order.get(item[0], 0))
-        for each in addresses
-        if each.family in (socket.AF_INET, socket.AF_INET6) and name in states
+        for address in addresses
+        if address.family in (socket.AF_INET, socket.AF_INET6) and name in states
     ]
 
 
 def _bits(netmask: str | None) -> str:
+    """Return the prefix length of a netmask as text, or "" if there is none."""
     return str(int(ip_address(netmask)).bit_count()) if netmask else ""
 
 
 def _default_interface() -> str:
-    """The interface of the default IPv4 route on Linux, or an empty string."""
+    """Return the interface of the default IPv4 route on Linux, or an empty string."""
     try:
         rows = [line.split() for line in _ROUTES.read_text().splitlines()[1:]]
     except OSError:
@@ -178,15 +179,15 @@ _SOURCES: Final[dict[str, tuple[int, Callable[..., Places | str]]]] = {
 }  # fmt: skip
 
 
-# Choosing
+# Filtering
 
-_NOT_FORWARDED: Final = [ip_network(each) for each in (
+_NOT_FORWARDED: Final = [ip_network(cidr) for cidr in (
     "0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "192.0.0.0/24", "192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24",
     "240.0.0.0/4", "::1", "::", "::ffff:0:0/96", "2001:db8::/32", "2001:10::/28", "fe80::/10",
 )]  # fmt: skip
 """Networks that are not forwardable according to RFC 6890."""
 _RFCS: Final[dict[str, Callable[[Any], bool]]] = {
-    "1918": lambda ip: _within(ip, [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]),
+    "1918": lambda ip: _within(ip, [ip_network(cidr) for cidr in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]),
     "4193": lambda ip: _within(ip, [ip_network("fc00::/7")]),
     "6598": lambda ip: _within(ip, [ip_network("100.64.0.0/10")]),
     "6890": lambda ip: not ip.is_global,
@@ -206,37 +207,40 @@ _TYPES: Final = {"ip": (4, 6), "ipv4": (4,), "ipv6": (6,)}
 
 
 def _within(ip: Any, networks: Sequence[Any]) -> bool:
+    """Return whether ``ip`` is in one of the networks."""
     return any(ip.version == network.version and ip in network for network in networks)
 
 
-def _included(places: Places, by: str, wanted: str) -> Places:
-    """Select addresses. With several networks, those in the first network come first."""
-    several = wanted.split("|") if by.lower() in ("network", "rfc", "rfcs") else [wanted]
-    return [place for each in several for place in places if _matches(place, by, each)]
+def _included(places: Places, selector: str, pattern: str) -> Places:
+    """Implement ``include``: select the matching addresses. With several networks, those in the first network come
+    first.
+    """
+    alternatives = pattern.split("|") if selector.lower() in ("network", "rfc", "rfcs") else [pattern]
+    return [place for alternative in alternatives for place in places if _matches(place, selector, alternative)]
 
 
-def _matches(place: Place, by: str, wanted: str) -> bool:
-    """Whether an address matches ``wanted``, which may contain several values separated by |."""
-    by, several = by.lower(), wanted.lower().split("|")
+def _matches(place: Place, selector: str, pattern: str) -> bool:
+    """Return whether an address matches ``pattern``, which may contain several values separated by |."""
+    selector, alternatives = selector.lower(), pattern.lower().split("|")
     try:
-        match by:
+        match selector:
             case "address":
-                return _compile_matcher(wanted)(str(place.ip))
+                return _compile_matcher(pattern)(str(place.ip))
             case "name":
-                return _compile_matcher(wanted)(place.name)
+                return _compile_matcher(pattern)(place.name)
             case "network":
-                return _within(place.ip.ip, [ip_network(each, strict=False) for each in several])
+                return _within(place.ip.ip, [ip_network(alternative, strict=False) for alternative in alternatives])
             case "rfc" | "rfcs":
-                return any(_RFCS[each](place.ip.ip) for each in several)
+                return any(_RFCS[alternative](place.ip.ip) for alternative in alternatives)
             case "size":
-                return place.ip.network.prefixlen == int(wanted)
+                return place.ip.network.prefixlen == int(pattern)
             case "type":
-                return any(place.ip.version in _TYPES[each] for each in several)
+                return any(place.ip.version in _TYPES[alternative] for alternative in alternatives)
             case "flag" | "flags":
-                return _has(place, several)
+                return _has(place, alternatives)
     except (KeyError, ValueError):
-        raise ValueError(f"{wanted[:64]!r} is nothing to choose by {by}") from None
-    raise ValueError(f"there is nothing to choose by {by[:64]!r}")
+        raise ValueError(f"{pattern[:64]!r} is nothing to choose by {selector}") from None
+    raise ValueError(f"there is nothing to choose by {selector[:64]!r}")
 
 
 @lru_cache(maxsize=32)  # so that the warning is not repeated for every address
@@ -256,13 +260,15 @@ def _compile_matcher(pattern: str) -> Callable[[str], bool]:
 
 
 def _has(place: Place, flags: Sequence[str]) -> bool:
-    """Whether the interface has all given interface flags, or the address one of the given address flags. As in
-    go-sockaddr, ``up|forwardable`` also matches addresses that are not forwardable."""
-    if unknown := [each for each in flags if each not in _OF_INTERFACE and each not in _OF_ADDRESS]:
+    """Return whether the interface has all given interface flags, or the address has one of the given address flags.
+
+    As in go-sockaddr, ``up|forwardable`` also matches addresses that are not forwardable.
+    """
+    if unknown := [flag for flag in flags if flag not in _OF_INTERFACE and flag not in _OF_ADDRESS]:
         raise ValueError(unknown[0])
-    wanted = {_OF_INTERFACE[each] for each in flags if each in _OF_INTERFACE}
-    return (bool(wanted) and wanted <= place.flags) or any(
-        _OF_ADDRESS[each](place.ip.ip) for each in flags if each in _OF_ADDRESS
+    interface_flags = {_OF_INTERFACE[flag] for flag in flags if flag in _OF_INTERFACE}
+    return (bool(interface_flags) and interface_flags <= place.flags) or any(
+        _OF_ADDRESS[flag](place.ip.ip) for flag in flags if flag in _OF_ADDRESS
     )
 
 
@@ -278,12 +284,12 @@ _ORDERS: Final[dict[str, Callable[[Place], Any]]] = {
 
 def _sorted(places: Places, orders: str) -> Places:
     """Sort by several criteria, the most important first. A minus reverses the order."""
-    for each in reversed(orders.lower().split(",")):
-        name = each.strip().lstrip("+-")
+    for order in reversed(orders.lower().split(",")):
+        name = order.strip().lstrip("+-")
         if name not in _ORDERS:
             raise ValueError(f"there is no order by {name[:64]!r}: use {', '.join(_ORDERS)}")
-        places = sorted(places, key=_ORDERS[name], reverse=each.strip().startswith("-"))
-        if name in ("address", "size"):  # of IPv4 and IPv6 they do not compare
+        places = sorted(places, key=_ORDERS[name], reverse=order.strip().startswith("-"))
+        if name in ("address", "size"):  # IPv4 and IPv6 addresses are not comparable by these
             places = sorted(places, key=_ORDERS["type"])
     return places
 
@@ -300,6 +306,7 @@ _ATTRIBUTES: Final[dict[str, Callable[[Place], str]]] = {
 
 
 def _texts(places: Places, attribute: str) -> list[str]:
+    """Return an attribute of each address as text. Raises ValueError for an unknown attribute."""
     if attribute.lower() not in _ATTRIBUTES:
         raise ValueError(f"an address has no {attribute[:64]!r}: use {', '.join(_ATTRIBUTES)}")
     return [_ATTRIBUTES[attribute.lower()](place) for place in places]

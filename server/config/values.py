@@ -28,11 +28,14 @@ _FORM = re.compile(r"(?:\[(?P<six>[^\[\]]*)\]|(?P<host>[^\[\]:]*))(?::(?P<port>\
 
 @dataclass(frozen=True, slots=True)
 class Kind:
+    """The type of a directive: how its value is parsed, and how the values of two files are merged."""
+
     parse: Callable[[Value], Any]
     merge: Callable[[Any, Any], Any] = lambda first, second: second
 
 
 def kind_name(raw: Value) -> str:
+    """Return the name of a value's type, for error messages."""
     return "a block" if isinstance(raw, Block) else type_name(raw)
 
 
@@ -45,6 +48,7 @@ def _text(raw: Value) -> str:
 
 
 def _address(raw: Value) -> str:
+    """Parse an address, and render any go-sockaddr template in it."""
     text = _text(raw)
     if "{{" in text:
         from .templates import render  # few configurations need it
@@ -67,6 +71,7 @@ def _seconds(raw: Value) -> float:
 
 
 def _period(raw: Value) -> str:
+    """Validate a duration or ``none``, and return it as text."""
     text = _text(raw)
     if text not in ("", "none"):
         _seconds(text)
@@ -74,6 +79,7 @@ def _period(raw: Value) -> str:
 
 
 def _collector(raw: Value) -> str:
+    """Validate the URL of an OpenTelemetry collector."""
     text = _text(raw)
     if text and not re.match(r"https?://[^/]", text):
         raise ValueError("write the URL of a collector, such as http://127.0.0.1:4318")
@@ -94,6 +100,7 @@ def _natural(raw: Value) -> int:
 
 
 def _strings(raw: Value) -> tuple[str, ...]:
+    """Parse a list of strings or a comma-separated string, without empty items."""
     items = [_text(item) for item in raw] if isinstance(raw, list) else _text(raw).split(",")
     return tuple(stripped for item in items if (stripped := item.strip()))
 
@@ -102,7 +109,7 @@ _WITH_PORT = re.compile(r"(?:(?P<four>[\d.]+)|\[(?P<six>[^\]]+)\]):\d+")
 
 
 def _networks(raw: Value) -> tuple[Network, ...]:
-    """Parse addresses and CIDR ranges. As in Vault, an address can have a port, which does not matter."""
+    """Parse addresses and CIDR ranges. As in Vault, an address may have a port, which is ignored."""
     try:
         return tuple(ipaddress.ip_network(_without_port(text), strict=False) for text in _strings(raw))
     except ValueError as error:
@@ -153,7 +160,9 @@ def _octal(raw: Value) -> int:
 
 
 def choice(*allowed: str, **same_as: str) -> Kind:
-    """One of the ``allowed`` values, in any letter case. ``same_as`` maps other spellings to one of them."""
+    """Return a kind that accepts one of the ``allowed`` values, in any letter case. ``same_as`` maps other spellings to
+    them.
+    """
 
     def parse(raw: Value) -> str:
         text = _text(raw).strip().lower()
@@ -184,8 +193,9 @@ def plain(value: Any) -> Any:
 
 
 def _options(raw: Value) -> Mapping[str, str]:
-    """Parse the settings of a plugin. Values that are no strings become JSON, and nested blocks always a list of
-    objects."""
+    """Parse the options of a plugin. Values that are not strings are encoded as JSON, and nested blocks always as a
+    list of objects.
+    """
     if not isinstance(raw, Block):
         raise ValueError(f"expected a block, got {kind_name(raw)}")
     values = {key: [value] if isinstance(value, dict) else value for key, value in plain(raw).items()}
@@ -234,10 +244,10 @@ def _header_value(raw: Any) -> str:
 TEXT = Kind(_text)
 ADDRESS = Kind(_address)  # or a URL; either may have templates
 FLAG = Kind(_flag)
-ANY_FLAG = Kind(_flag, operator.or_)  # true in one file is true
+ANY_FLAG = Kind(_flag, operator.or_)  # true if any file sets it
 SECONDS = Kind(_seconds)
 LONGEST = Kind(_seconds, max)
-PERIOD = Kind(_period)  # text still: a duration, or "none"
+PERIOD = Kind(_period)  # kept as text: a duration, or "none"
 COLLECTOR = Kind(_collector)
 INTEGER = Kind(_integer)
 BYTES = Kind(_bytes)
