@@ -1,4 +1,4 @@
-"""Agents in threads of the test, with a real server."""
+"""Fixtures that run agents in threads of the test process, against a real server."""
 
 from __future__ import annotations
 
@@ -16,28 +16,28 @@ from caveau.agent.run import Agent
 from caveau.testing import Server
 from caveau.tests.auth.loopback import only_loopback
 
-PATIENCE = 120.0  # only for what never happens
+PATIENCE = 120.0  # reached only if a test fails
 
 
-def until(found: Callable[[], Any]) -> Any:
-    """What ``found`` gives, once it gives something."""
+def until(condition: Callable[[], Any]) -> Any:
+    """Poll ``condition`` until it returns a truthy value, and return that value."""
     deadline = time.monotonic() + PATIENCE
     while time.monotonic() < deadline:
         with contextlib.suppress(FileNotFoundError):
-            if value := found():
+            if value := condition():
                 return value
         time.sleep(0.01)
-    raise AssertionError(f"{found} took too long")
+    raise AssertionError(f"{condition} took too long")
 
 
 def set_ahead(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Set the machine's time two hours ahead, as when it was wrong after a start."""
+    """Move the system clock two hours forward, as happens when a clock that was wrong at boot is corrected."""
     now = time.time
     monkeypatch.setattr("caveau.agent.lifetimes.time.time", lambda: now() + 7200)
 
 
 def looked_up(server: Server, token: str) -> dict[str, Any]:
-    """What the server knows about a token. Empty if it has expired, which a busy machine may not notice in time."""
+    """Return the lookup data of a token, or an empty dict if it has expired, which can happen on a busy machine."""
     try:
         return server.write("auth/token/lookup", {"token": token})["data"]
     except RuntimeError:
@@ -46,7 +46,7 @@ def looked_up(server: Server, token: str) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def running(command: list[str], **options: Any) -> Iterator[subprocess.Popen[bytes]]:
-    """A process that is ended at the latest when the test ends."""
+    """Start a process and terminate it when the block exits."""
     with subprocess.Popen(command, **options) as process:
         try:
             yield process
@@ -55,7 +55,7 @@ def running(command: list[str], **options: Any) -> Iterator[subprocess.Popen[byt
 
 
 class Home:
-    """A folder with the files of an agent."""
+    """A directory that holds the files of an agent."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -70,16 +70,16 @@ class Home:
 
     @contextlib.contextmanager
     def agent(self, config: str, suffix: str = "hcl") -> Iterator[Agent]:
-        """A running agent. ``$HOME`` in ``config`` is the folder."""
+        """Run an agent for the duration of the block. ``$HOME`` in ``config`` is replaced with this directory."""
         path = self.write(f"agent.{suffix}", config.replace("$HOME", str(self.folder)))
-        made = Agent(load([str(path)]), "")
-        threads = [Thread(target=made.work, args=part) for part in made.parts.items()]
+        agent = Agent(load([str(path)]), "")
+        threads = [Thread(target=agent.work, args=part) for part in agent.parts.items()]
         for thread in threads:
             thread.start()
         try:
-            yield made
+            yield agent
         finally:
-            for part in made.parts.values():
+            for part in agent.parts.values():
                 part.stop()
             for thread in threads:
                 thread.join(PATIENCE)
@@ -90,7 +90,7 @@ METADATA = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "AZURE_POD_IDENTITY_AUTHORITY_H
 
 @pytest.fixture(autouse=True)
 def _no_cloud() -> Iterator[None]:
-    """No agent finds the metadata service of this machine, or contacts another one."""
+    """Prevent agents from contacting the metadata service of this machine or any other host."""
     with only_loopback(**dict.fromkeys(METADATA, "")):
         yield
 

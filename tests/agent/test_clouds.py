@@ -1,4 +1,4 @@
-"""Agents on machines in a cloud, whose metadata service is a mock on loopback."""
+"""Agents on cloud instances, with a mock metadata service on loopback."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SESSION = {"X-aws-ec2-metadata-token": "session"}
 
 
 class Metadata:
-    """The metadata services of all clouds. ``answers``: by path, with the headers that the cloud demands."""
+    """A mock metadata service for all clouds. ``responses`` maps each path to its required headers and its body."""
 
     def __init__(self) -> None:
         role = "/latest/meta-data/iam/security-credentials/"
@@ -51,18 +51,18 @@ class Metadata:
     def answer(self, request: Any, body: bytes) -> object:
         parts = urlsplit(request.path)
         self.asked = parse_qs(parts.query)
-        headers, found = self.answers.get(parts.path, ({}, None))
-        if found is None or any(request.headers[name] != value for name, value in headers.items()):
+        headers, response = self.answers.get(parts.path, ({}, None))
+        if response is None or any(request.headers[name] != value for name, value in headers.items()):
             raise Refusal(400, {"error": "invalid_request"})
-        return found
+        return response
 
 
 @pytest.fixture
 def metadata(monkeypatch: pytest.MonkeyPatch) -> Iterator[Metadata]:
-    monkeypatch.setenv("AWS_EC2_METADATA_V1_DISABLED", "true")  # else it would be tried if version 2 answers late
-    made = Metadata()
-    with serving(made.answer) as made.address:
-        yield made
+    monkeypatch.setenv("AWS_EC2_METADATA_V1_DISABLED", "true")  # Otherwise IMDSv1 is tried if IMDSv2 is slow.
+    service = Metadata()
+    with serving(service.answer) as service.address:
+        yield service
 
 
 def method(kind: str, metadata: Metadata, **config: Any) -> Method:
@@ -70,7 +70,7 @@ def method(kind: str, metadata: Metadata, **config: Any) -> Method:
 
 
 def credential(login: tuple[str, dict[str, Any]]) -> tuple[str, str]:
-    """The access key that has signed a login, and its session token."""
+    """Return the access key ID that signed a login request, and its session token."""
     headers = json.loads(base64.b64decode(login[1]["iam_request_headers"]))
     return headers["authorization"].partition("Credential=")[2].partition("/")[0], headers["x-amz-security-token"]
 
@@ -90,9 +90,9 @@ def test_a_machine_logs_in_to_azure(caveau: Server, home: Home, metadata: Metada
         caveau.write("auth/azure/role/r", {"bound_resource_groups": "shop", "token_policies": "web"})
         text = f'resource = "{RESOURCE}"\nclient_id = "id-1"'
         with home.agent(CONFIG.format(address=caveau.address, method="azure", metadata=metadata.address, config=text)):
-            found = looked_up(caveau, until(lambda: home.read("token")))
-        assert found["meta"]["vm_name"] == "web-1"
-        assert found["policies"] == ["default", "web"]
+            token_data = looked_up(caveau, until(lambda: home.read("token")))
+        assert token_data["meta"]["vm_name"] == "web-1"
+        assert token_data["policies"] == ["default", "web"]
 
 
 def test_an_instance_logs_in_to_google_cloud(caveau: Server, home: Home, metadata: Metadata) -> None:
@@ -111,11 +111,11 @@ def test_an_instance_logs_in_to_google_cloud(caveau: Server, home: Home, metadat
 
 def test_an_instance_logs_in_to_aws_with_its_document_and_always_the_same_nonce(metadata: Metadata) -> None:
     instance = method("aws", metadata, type="ec2")
-    path, given = instance.login(None)
-    assert (path, given["role"], given["pkcs7"]) == ("login", "r", "signedbyAmazon")
-    assert len(given["nonce"]) == 36
-    assert instance.login(None) == (path, given)
-    assert method("aws", metadata, type="ec2").login(None)[1]["nonce"] != given["nonce"]
+    path, params = instance.login(None)
+    assert (path, params["role"], params["pkcs7"]) == ("login", "r", "signedbyAmazon")
+    assert len(params["nonce"]) == 36
+    assert instance.login(None) == (path, params)
+    assert method("aws", metadata, type="ec2").login(None)[1]["nonce"] != params["nonce"]
 
 
 def test_the_credentials_of_an_instances_role_sign_a_login_and_are_followed(metadata: Metadata) -> None:
@@ -130,28 +130,28 @@ def test_the_credentials_of_an_instances_role_sign_a_login_and_are_followed(meta
 def test_a_pod_in_aws_logs_in_with_credentials_that_are_replaced_before_they_expire(
     kind: str, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked: list[dict[str, list[str]]] = []
-    expirations = [1.0, 4102444800.0]  # the first ones have expired, the next ones last until 2100
+    requests: list[dict[str, list[str]]] = []
+    expirations = [1.0, 4102444800.0]  # the first credentials have expired; the second last until 2100
 
     def service(request: Any, body: bytes) -> object:
-        asked.append(parse_qs(body.decode()) or {"token": [request.headers["Authorization"]]})
-        found = {"AccessKeyId": f"ASIA{len(asked)}", "SecretAccessKey": "s3cret"}
-        expiration = expirations[len(asked) - 1]
+        requests.append(parse_qs(body.decode()) or {"token": [request.headers["Authorization"]]})
+        credentials = {"AccessKeyId": f"ASIA{len(requests)}", "SecretAccessKey": "s3cret"}
+        expiration = expirations[len(requests) - 1]
         if kind == "pod identity":
-            return found | {"Token": "session", "Expiration": rfc3339(expiration)}
+            return credentials | {"Token": "session", "Expiration": rfc3339(expiration)}
         assert request.headers["Accept"] == "application/json"
-        answer = {"Credentials": found | {"SessionToken": "session", "Expiration": expiration}}
-        return {"AssumeRoleWithWebIdentityResponse": {"AssumeRoleWithWebIdentityResult": answer}}
+        result = {"Credentials": credentials | {"SessionToken": "session", "Expiration": expiration}}
+        return {"AssumeRoleWithWebIdentityResponse": {"AssumeRoleWithWebIdentityResult": result}}
 
     (tmp_path / "token").write_text("of the pod\n")
-    with serving(service) as place:
+    with serving(service) as address:
         for name, value in {
             "service account": {
                 "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "token"), "AWS_ROLE_ARN": "arn:aws:iam::1:role/web",
-                "AWS_ENDPOINT_URL_STS": f"http://{place}",
+                "AWS_ENDPOINT_URL_STS": f"http://{address}",
             },
             "pod identity": {
-                "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"http://{place}/v1/credentials",
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"http://{address}/v1/credentials",
                 "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(tmp_path / "token"),
             },
         }[kind].items():  # fmt: skip
@@ -162,21 +162,21 @@ def test_a_pod_in_aws_logs_in_with_credentials_that_are_replaced_before_they_exp
         assert credential(pod.login(None)) == ("ASIA2", "session")
         assert not pod.has_news()
     if kind == "service account":
-        assert asked[0]["RoleArn"] == ["arn:aws:iam::1:role/web"]
-        assert asked[0]["WebIdentityToken"] == ["of the pod"]
+        assert requests[0]["RoleArn"] == ["arn:aws:iam::1:role/web"]
+        assert requests[0]["WebIdentityToken"] == ["of the pod"]
     else:
-        assert asked[0]["token"] == ["of the pod"]
+        assert requests[0]["token"] == ["of the pod"]
 
 
 @pytest.mark.parametrize("credentials", [None, {"SessionToken": "session"}])
 def test_an_answer_of_aws_without_credentials_is_named(
     credentials: object, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    answer = {"AssumeRoleWithWebIdentityResponse": {"AssumeRoleWithWebIdentityResult": {"Credentials": credentials}}}
+    response = {"AssumeRoleWithWebIdentityResponse": {"AssumeRoleWithWebIdentityResult": {"Credentials": credentials}}}
     (tmp_path / "token").write_text("of the pod")
-    with serving(lambda request, body: answer if credentials else b"<xml/>") as place:
+    with serving(lambda request, body: response if credentials else b"<xml/>") as address:
         monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(tmp_path / "token"))
-        monkeypatch.setenv("AWS_ENDPOINT_URL_STS", f"http://{place}")
+        monkeypatch.setenv("AWS_ENDPOINT_URL_STS", f"http://{address}")
         with pytest.raises(NoCredentials, match="has no"):
             METHODS["aws"](role="r").login(None)
 
@@ -191,9 +191,9 @@ def test_a_pod_logs_in_to_azure_with_its_federated_token(
         return {"access_token": "for the pod"}
 
     (tmp_path / "token").write_text("of the pod\n")
-    with serving(platform) as place:
+    with serving(platform) as address:
         for name, value in {
-            "AUTHORITY_HOST": f"http://{place}/", "TENANT_ID": "t", "CLIENT_ID": "c", "CLIENT_SECRET": "",
+            "AUTHORITY_HOST": f"http://{address}/", "TENANT_ID": "t", "CLIENT_ID": "c", "CLIENT_SECRET": "",
             "FEDERATED_TOKEN_FILE": str(tmp_path / "token"),
         }.items():  # fmt: skip
             monkeypatch.setenv(f"AZURE_{name}", value)

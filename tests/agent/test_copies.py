@@ -27,16 +27,16 @@ def test_a_secret_outlives_the_server_for_those_who_have_read_it(caveau: Server,
         assert asked(address, SECRET)[2]["data"]["data"] == {"password": "first"}
         assert asked(address, "/v1/sys/internal/ui/mounts/secret/app")[0] == 200  # kv commands begin with this
         caveau.seed({"secret/app": {"password": "second"}})
-        status, headers, found = asked(address, SECRET)
+        status, headers, body = asked(address, SECRET)
         assert (status, headers["X-Cache"]) == (200, "MISS")
-        assert found["data"]["data"] == {"password": "second"}
+        assert body["data"]["data"] == {"password": "second"}
         with caveau.failing(503, "secret/*"), caveau.failing(502, "sys/internal/*"):
-            status, headers, found = asked(address, SECRET)
+            status, headers, body = asked(address, SECRET)
             assert (status, headers["X-Cache"], headers["Age"]) == (200, "HIT", "0")
-            assert found["data"]["data"] == {"password": "second"}
+            assert body["data"]["data"] == {"password": "second"}
             assert asked(address, "/v1/sys/internal/ui/mounts/secret/app")[0] == 200
-            assert asked(address, SECRET, X_Vault_Token=reader)[0] == 503  # has not read it
-            assert asked(address, "/v1/secret/data/other")[0] == 503  # nobody has
+            assert asked(address, SECRET, X_Vault_Token=reader)[0] == 503  # this token has not read it
+            assert asked(address, "/v1/secret/data/other")[0] == 503  # never read
             assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "request_path", "value": SECRET})[0] == 200
             assert asked(address, SECRET)[0] == 503
 
@@ -60,7 +60,7 @@ def test_a_token_without_permission_loses_its_copies(caveau: Server, home: Home)
 
 
 class Peer:
-    """A server that answers all requests in the same way, and records their tokens."""
+    """A fake server that returns the same response to every request and records the tokens it receives."""
 
     def __init__(self) -> None:
         body = json.dumps({"mount_type": "kv", "data": {"password": "first"}}).encode()
@@ -79,15 +79,15 @@ REQUEST = ("GET", SECRET, {}, "old", b"")
 KEY = key_of(*REQUEST)
 
 
-@pytest.mark.parametrize("lasts", [True, False])
-def test_a_pessimistic_cache_keeps_nothing_that_it_cannot_check(lasts: bool) -> None:
+@pytest.mark.parametrize("optimistic", [True, False])
+def test_a_pessimistic_cache_keeps_nothing_that_it_cannot_check(optimistic: bool) -> None:
     async def run() -> None:
         peer = Peer()
-        copies = Copies(peer.send, 1e-9, lasts)
+        copies = Copies(peer.send, 1e-9, optimistic)
         copies.offer(KEY, *REQUEST, peer.found)
         peer.answer = None
         await copies.refresh()
-        assert (copies.get(KEY) is not None) is lasts
+        assert (copies.get(KEY) is not None) is optimistic
 
     asyncio.run(run())
 
@@ -129,7 +129,9 @@ DENIED = Reply(403, {}, b'{"errors": ["1 error occurred:\\n\\t* permission denie
 
 
 def filled(send, *requests, lasts=True):
-    """A cache with an interval of a minute, its clock, and the keys of its copies. A request is a path and a token."""
+    """Return a cache with a one-minute refresh interval, its clock, and the keys of its entries. Each request is a
+    (path, token) pair.
+    """
     copies, keys = Copies(send, 60, lasts), []
     copies._clock = clock = Clock()
     for path, token in requests:

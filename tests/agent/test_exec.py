@@ -1,4 +1,4 @@
-"""An agent runs a program with secrets in its environment."""
+"""The agent runs a child process with secrets in its environment."""
 
 from __future__ import annotations
 
@@ -183,11 +183,11 @@ def test_a_generated_configuration_passes_on_all_values_below_a_path(caveau: Ser
     options = ["-type=env-template", "-path=secret/shop/*", "-exec=env"]
     environment = clean_environment(home.folder)
     home.write(".vault-token", caveau.token)
-    done = subprocess.run(
+    result = subprocess.run(
         [*command, "generate-config", f"-address={caveau.address}", *options], cwd=home.folder, env=environment,
         check=True, capture_output=True, text=True,
     )  # fmt: skip
-    assert done.stderr.startswith("Left out of secret/shop/ld: 'LD_PRELOAD' (obeyed by the loader).")
-    given = run([sys.executable, "-m", "caveau"], home.folder).stdout.splitlines()
-    assert {"DB_USER=ann", "DB_PASS_WORD=x", "SECRET_SHOP_EU_DB_USER=eva"} <= set(given)
-    assert "LD_PRELOAD=/tmp/x.so" not in given
+    assert result.stderr.startswith("Left out of secret/shop/ld: 'LD_PRELOAD' (obeyed by the loader).")
+    variables = run([sys.executable, "-m", "caveau"], home.folder).stdout.splitlines()
+    assert {"DB_USER=ann", "DB_PASS_WORD=x", "SECRET_SHOP_EU_DB_USER=eva"} <= set(variables)
+    assert "LD_PRELOAD=/tmp/x.so" not in variables

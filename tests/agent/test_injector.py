@@ -14,8 +14,8 @@ from caveau.tests.agent.test_proxy import asked
 from caveau.tests.auth.kubernetes_api import kubernetes_api
 
 
-def injected(server: Server, home: Path, first: bool) -> dict[str, Any]:
-    """Of the init container, or of the one that stays beside the application, with a cache."""
+def injected(server: Server, home: Path, is_init: bool) -> dict[str, Any]:
+    """Return the agent configuration, with a cache, of the init container (if ``is_init``) or of the sidecar."""
     template = {"left_delimiter": "{{", "right_delimiter": "}}", "destination": f"{home}/secrets/db"}
     config: dict[str, Any] = {
         "auto_auth": {
@@ -25,7 +25,7 @@ def injected(server: Server, home: Path, first: bool) -> dict[str, Any]:
             },
             "sink": [{"type": "file", "config": {"path": f"{home}/.vault-token"}}],
         },
-        "exit_after_auth": first,
+        "exit_after_auth": is_init,
         "pid_file": f"{home}/.pid",
         "vault": {"address": server.address},
         "template": [
@@ -45,7 +45,7 @@ def injected(server: Server, home: Path, first: bool) -> dict[str, Any]:
 
 @pytest.fixture
 def pod(caveau: Server, home: Home) -> Iterator[Server]:
-    """A server that knows the service account whose token is in the folder."""
+    """A server with Kubernetes auth for the service account whose token is in the agent's directory."""
     with kubernetes_api() as api:
         home.write("pod-token", api.token("shop", "web"))
         caveau.write("sys/auth/kubernetes", {"type": "kubernetes"})
@@ -61,14 +61,14 @@ def pod(caveau: Server, home: Home) -> Iterator[Server]:
 
 def test_both_containers_render_the_secrets(pod: Server, home: Home) -> None:
     tokens = []
-    for first in (True, False):
-        with home.agent(json.dumps(injected(pod, home.folder, first)), "json") as agent:
-            if first:
+    for is_init in (True, False):
+        with home.agent(json.dumps(injected(pod, home.folder, is_init)), "json") as agent:
+            if is_init:
                 assert agent.ended.get(timeout=120) == 0
             assert until(lambda: home.read("secrets/db")) == "port: 5432\nuser: ann\n"
             assert json.loads(until(lambda: home.read("secrets/db.json"))) == {"user": "ann", "port": 5432}
             tokens.append(until(lambda: home.read(".vault-token")))
-            if not first:
+            if not is_init:
                 assert agent.proxy is not None
                 address = f"http://{agent.proxy.listeners[0].address}"
                 until(lambda address=address: asked(address, "/v1/kv/db")[0] == 200)  # 503 until the agent has a token

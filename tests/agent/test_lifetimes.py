@@ -12,8 +12,8 @@ from caveau.tests.cli.test_client import client
 
 def test_a_token_is_renewed_before_it_expires_and_not_always_at_the_same_time() -> None:
     plans = [plan(1000, 60, 60, True) for _ in range(50)]
-    assert all(each.renews and 1030 < each.due < 1045 and each.ends == 1060 for each in plans)
-    assert len({each.due for each in plans}) > 10
+    assert all(renewal.renews and 1030 < renewal.due < 1045 and renewal.ends == 1060 for renewal in plans)
+    assert len({renewal.due for renewal in plans}) > 10
 
 
 def test_near_its_maximum_a_token_is_replaced_and_not_renewed() -> None:
@@ -25,9 +25,9 @@ def test_near_its_maximum_a_token_is_replaced_and_not_renewed() -> None:
 
 def test_pauses_grow_up_to_the_longest_and_begin_anew() -> None:
     backoff = Backoff(1, 5)
-    pauses = [backoff.next() for _ in range(6)]
-    assert pauses[0] < 1.2 < pauses[1] < 2.3 < pauses[2] <= 4.5
-    assert all(4 < pause <= 5 for pause in pauses[3:])
+    delays = [backoff.next() for _ in range(6)]
+    assert delays[0] < 1.2 < delays[1] < 2.3 < delays[2] <= 4.5
+    assert all(4 < delay <= 5 for delay in delays[3:])
     backoff.reset()
     assert backoff.next() < 1.2
 

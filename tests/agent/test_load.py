@@ -152,7 +152,7 @@ def test_settings_of_templates_have_the_forms_of_vault(tmp_path: Path) -> None:
     assert text.command == ("/bin/sh", "-c", "kill -HUP $(cat pid)")
     assert (list_.command, list_.command_timeout, list_.user) == (("a", "b c"), 5.0, "1000")
     assert text.perms == list_.perms == waits.perms == 0o600
-    assert [each.wait for each in (text, waits, waiting)] == [(2.0, 8.0), (2.0, 3.0), (2.0, 10.0)]
+    assert [template.wait for template in (text, waits, waiting)] == [(2.0, 8.0), (2.0, 3.0), (2.0, 10.0)]
     assert waits.command == ("program",)
 
 

@@ -60,7 +60,7 @@ def config(server: Server, method: str = "", config: str = "", sink: str = "") -
 
 @pytest.fixture
 def role(caveau: Server, home: Home) -> Server:
-    """A server with an AppRole role, whose credentials are in the folder."""
+    """A server with an AppRole role whose credentials are in the agent's directory."""
     caveau.write("sys/auth/approle", {"type": "approle"})
     caveau.write("auth/approle/role/app", {"token_ttl": "1h"})
     home.write("role-id", caveau.client.read("auth/approle/role/app/role-id")["data"]["role_id"] + "\n")
@@ -108,13 +108,13 @@ def test_requests_of_applications_do_not_hurry_a_login_that_fails(role: Server, 
         assert isinstance(login, Login)
         until(lambda: login.failures)
         for _ in range(20):
-            login.doubt()  # as when the server refuses the last token
+            login.doubt()  # as when the server rejects the last token
             looked_up(role, "none")
         assert login.failures == 1
 
 
 def test_a_token_without_the_default_policy_is_kept_after_a_refusal(role: Server, home: Home) -> None:
-    """It may not look itself up, which does not mean that it has been revoked."""
+    """Such a token cannot call lookup-self, but that does not mean that it has been revoked."""
     role.write("auth/approle/role/app", {"token_no_default_policy": True, "token_policies": "web"})
     with home.agent(config(role)) as agent:
         login = agent.parts["auth"]
@@ -132,7 +132,7 @@ def test_a_token_without_the_default_policy_is_kept_after_a_refusal(role: Server
 def test_an_agent_reads_credentials_that_it_cannot_delete(
     role: Server, home: Home, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def unlink(path: str | Path) -> None:  # the tests may run as root, who is never refused
+    def unlink(path: str | Path) -> None:  # Tests may run as root, which is never denied.
         if str(path).endswith("secret-id"):
             raise OSError(errno.EROFS, "Read-only file system", path)
         os.remove(path)
@@ -145,7 +145,7 @@ def test_an_agent_reads_credentials_that_it_cannot_delete(
 
 def test_a_new_token_in_the_file_is_found_after_the_old_one_has_expired(caveau: Server, home: Home) -> None:
     def is_used() -> bool:
-        """Whether the agent has a token that will expire. One that has expired before is replaced by another."""
+        """Return whether the agent uses a short-lived token. Supply a new one if the last has already expired."""
         if not looked_up(caveau, home.read("given")):
             short = caveau.write("auth/token/create", {"ttl": "2s", "renewable": False})["auth"]["client_token"]
             home.write("given", short)
@@ -182,23 +182,23 @@ def test_a_wrapped_secret_id_must_come_from_the_expected_path(role: Server, home
 
 
 def test_a_token_can_be_wrapped_by_the_method_or_for_the_sink(role: Server, home: Home) -> None:
-    for place in ("method", "sink"):
+    for block in ("method", "sink"):
         home.write("secret-id", role.write("auth/approle/role/app/secret-id", {})["data"]["secret_id"])
-        with home.agent(config(role, **{place: 'wrap_ttl = "5m"'})):
+        with home.agent(config(role, **{block: 'wrap_ttl = "5m"'})):
             wrapped = json.loads(until(lambda: home.read("token")))
             assert wrapped["ttl"] == 300
             inner = role.client.sys.unwrap(wrapped["token"])
-            assert "client_token" in inner["auth"] if place == "method" else "token" in inner["data"]
+            assert "client_token" in inner["auth"] if block == "method" else "token" in inner["data"]
         (home.folder / "token").unlink()
 
 
 def opened(envelope: str, key: X25519PrivateKey, derive: bool, aad: bytes) -> str:
-    """What the reader of an encrypted sink does."""
+    """Decrypt the contents of an encrypted sink, as its consumer would."""
     parts = {name: b64decode(text) for name, text in json.loads(envelope).items()}
-    theirs = parts["curve25519_public_key"]
-    shared = key.exchange(X25519PublicKey.from_public_bytes(theirs))
+    agent_public_key = parts["curve25519_public_key"]
+    shared = key.exchange(X25519PublicKey.from_public_bytes(agent_public_key))
     if derive:
-        first, second = sorted((theirs, key.public_key().public_bytes_raw()))
+        first, second = sorted((agent_public_key, key.public_key().public_bytes_raw()))
         shared = HKDF(SHA256(), 32, salt=first, info=second).derive(shared)
     return AESGCM(shared).decrypt(parts["nonce"], parts["encrypted_payload"], aad).decode()
 
@@ -248,8 +248,8 @@ def test_the_command_ends_after_the_first_login_and_logs_no_token(role: Server, 
 
 
 def test_the_command_trusts_the_certificate_that_the_injector_gives_it(home: Home) -> None:
-    authority = Authority(home.folder)
-    pair, tls = authority.issue("server"), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    ca = Authority(home.folder)
+    pair, tls = ca.issue("server"), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(pair.cert, pair.key)
     home.write("given", "the-token")
     with serving(Answer(200, {"data": {"ttl": 0}}), tls=tls) as stub:
@@ -259,9 +259,7 @@ def test_the_command_trusts_the_certificate_that_the_injector_gives_it(home: Hom
               method "token_file" {{ config = {{ token_file_path = "given" }} }}
               sink "file" {{ config = {{ path = "token" }} }}
             }}""")  # fmt: skip
-        run = command(
-            home.folder, "-config=agent.hcl", "-exit-after-auth", VAULT_CACERT_BYTES=authority.pem.read_text()
-        )
+        run = command(home.folder, "-config=agent.hcl", "-exit-after-auth", VAULT_CACERT_BYTES=ca.pem.read_text())
     assert run.returncode == 0, run.stderr
     assert home.read("token") == "the-token"
 
@@ -276,11 +274,11 @@ def test_the_command_waits_for_an_answer_as_long_as_it_is_told(home: Home) -> No
         home.write("agent.hcl", text.replace("$HOME", "."))
         run = threads.submit(command, home.folder, "-config=agent.hcl", VAULT_CLIENT_TIMEOUT="1")
         connection, _ = silent.accept()
-        begun = time.monotonic()  # without the start of the command, which takes long on a busy machine
+        start = time.monotonic()  # excludes process startup, which is slow on a busy machine
         with connection:
             while connection.recv(1000):
                 pass
-        waited = time.monotonic() - begun
+        waited = time.monotonic() - start
         assert run.result().returncode == 1
     assert waited < 50
 
@@ -304,9 +302,9 @@ def test_the_agent_does_not_wait_for_each_part_that_hangs(
     parts = [Hanging() for _ in range(40)]
     agent.parts = {str(number): part for number, part in enumerate(parts)}
     agent.ended.put(0)
-    begun = time.monotonic()
+    start = time.monotonic()
     assert agent.run(lambda: agent.config) == 0
-    assert time.monotonic() - begun < 10
+    assert time.monotonic() - start < 10
     for part in parts:
         part.released.set()
 

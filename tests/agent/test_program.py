@@ -1,4 +1,4 @@
-"""``caveau run`` brings secrets to a program, and notices when they change."""
+"""``caveau run`` passes secrets to a child process and detects when they change."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ def ran(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
 def test_fields_become_variables_and_the_exit_code_is_kept(caveau: Server) -> None:
     caveau.seed({"secret/app": {"USER": "ann", "PORTS": [1, 2]}, "secret/db": {"password": "a b\n"}})
     script = 'printf "$USER $PORTS $PW"; exit 7'
-    done = ran(caveau, "-secret=secret/app", "-env=PW=secret/db#password", "--", "sh", "-c", script)
-    assert (done.returncode, done.stdout, done.stderr) == (7, "ann [1, 2] a b\n", "")
+    result = ran(caveau, "-secret=secret/app", "-env=PW=secret/db#password", "--", "sh", "-c", script)
+    assert (result.returncode, result.stdout, result.stderr) == (7, "ann [1, 2] a b\n", "")
 
 
 def test_nothing_runs_without_its_secrets(caveau: Server) -> None:
@@ -45,21 +45,23 @@ def test_nothing_runs_without_its_secrets(caveau: Server) -> None:
         ("-secret=secret/none", "no secret exists"),
         ("-env=A=secret/app#b", "no field b"),
     ):
-        done = ran(caveau, source, "--", "echo", "ran")
-        assert (done.returncode, done.stdout) == (1, "")
-        assert reason in done.stderr
+        result = ran(caveau, source, "--", "echo", "ran")
+        assert (result.returncode, result.stdout) == (1, "")
+        assert reason in result.stderr
 
 
 def test_a_secret_cannot_make_the_program_run_other_code(caveau: Server) -> None:
-    """Who may write a secret chooses the names of its fields, but not what runs on the machines of its readers."""
+    """A user who can write a secret chooses its field names, but must not control what runs on its readers'
+    machines.
+    """
     function, script = "() { echo owned; }", "echo owned >&2"
     caveau.seed({"secret/app": {"USER": "ann", "BASH_FUNC_echo%%": function, "BASH_ENV": f"$({script})", "a=b": "x"}})
     program = ("--", "bash", "-c", 'echo "$USER"; env')
-    done = ran(caveau, "-secret=secret/app", *program)
-    assert (done.returncode, done.stdout.splitlines()[0]) == (0, "ann")
-    assert "owned" not in done.stdout + done.stderr
+    result = ran(caveau, "-secret=secret/app", *program)
+    assert (result.returncode, result.stdout.splitlines()[0]) == (0, "ann")
+    assert "owned" not in result.stdout + result.stderr
     left_out = "'BASH_ENV' (obeyed by shells), 'BASH_FUNC_echo%%' (no ordinary name), 'a=b' (no ordinary name)"
-    assert done.stderr == f"Left out of secret/app: {left_out}. To set one, name it: -env=NAME=secret/app#FIELD\n"
+    assert result.stderr == f"Left out of secret/app: {left_out}. To set one, name it: -env=NAME=secret/app#FIELD\n"
     chosen = ran(caveau, "-env=BASH_ENV=secret/app#BASH_ENV", *program)
     assert "owned" in chosen.stderr
 

@@ -50,9 +50,9 @@ def proxy(
     server: Server, home: Home, token: str = "cache { use_auto_auth_token = true }", listener: str = "",
     policies: str = "root", retries: int = -1, vault: str = "",
 ) -> Iterator[str]:  # fmt: skip
-    """The address of a running agent."""
-    made = server.write("auth/token/create", {"policies": policies, "period": "1h"})
-    home.write("token", made["auth"]["client_token"])
+    """Run an agent with a listener, and yield the listener's address."""
+    response = server.write("auth/token/create", {"policies": policies, "period": "1h"})
+    home.write("token", response["auth"]["client_token"])
     text = CONFIG.format(address=server.address, token=token, listener=listener, retries=retries, vault=vault)
     with home.agent(text) as agent:
         assert agent.proxy is not None
@@ -62,22 +62,22 @@ def proxy(
 
 @contextlib.contextmanager
 def client(address: str, token: str = "") -> Iterator[hvac.Client]:
-    made = hvac.Client(address, token=token)
-    made.token = token  # and not that of the environment
-    yield made
-    made.adapter.close()
+    hvac_client = hvac.Client(address, token=token)
+    hvac_client.token = token  # overrides any token from the environment
+    yield hvac_client
+    hvac_client.adapter.close()
 
 
 def asked(address: str, path: str, method: str = "GET", body: Any = None, **headers: str) -> tuple[int, Any, Any]:
-    """Status, headers and JSON of an answer."""
+    """Send an HTTP request and return the status, the headers and the body (parsed if it is JSON)."""
     connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=120)
     with contextlib.closing(connection):
-        sent = {name.replace("_", "-"): value for name, value in headers.items()}
-        connection.request(method, path, json.dumps(body) if body is not None else None, sent)
-        answer = connection.getresponse()
-        raw = answer.read()
-        is_json = answer.headers["Content-Type"] == "application/json"
-        return answer.status, answer.headers, json.loads(raw) if raw and is_json else raw.decode()
+        request_headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        connection.request(method, path, json.dumps(body) if body is not None else None, request_headers)
+        response = connection.getresponse()
+        raw = response.read()
+        is_json = response.headers["Content-Type"] == "application/json"
+        return response.status, response.headers, json.loads(raw) if raw and is_json else raw.decode()
 
 
 def test_hvac_works_through_the_agent_with_its_token(caveau: Server, home: Home) -> None:
@@ -91,12 +91,12 @@ def test_hvac_works_through_the_agent_with_its_token(caveau: Server, home: Home)
             "password": "second"
         }
         assert app.secrets.kv.v2.list_secrets("")["data"]["keys"] == ["app"]
-        own = app.auth.token.lookup_self()["data"]
-        assert own["policies"] == ["root"]
-        assert "id" not in own  # the application never sees the token
-        assert "accessor" not in own
+        token_data = app.auth.token.lookup_self()["data"]
+        assert token_data["policies"] == ["root"]
+        assert "id" not in token_data  # the application never sees the token
+        assert "accessor" not in token_data
         other = caveau.write("auth/token/create", {"policies": "default"})["auth"]["client_token"]
-        with client(address, other) as stranger, pytest.raises(Forbidden):  # a token of its own is used instead
+        with client(address, other) as stranger, pytest.raises(Forbidden):  # its own token is used instead
             stranger.read("secret/data/app")
         with pytest.raises(InvalidRequest):
             app.sys.enable_secrets_engine("kv", path="secret")
@@ -105,29 +105,29 @@ def test_hvac_works_through_the_agent_with_its_token(caveau: Server, home: Home)
 def test_tokens_and_leases_are_cached_and_forgotten_when_they_are_revoked(caveau: Server, home: Home) -> None:
     with proxy(caveau, home) as address, client(address) as app:
 
-        def created(**options: Any) -> str:
+        def create_token(**options: Any) -> str:
             return app.auth.token.create(policies=["default"], ttl="1h", **options)["auth"]["client_token"]
 
-        first = created()
-        assert created() == first
-        assert created(display_name="other") != first
+        first = create_token()
+        assert create_token() == first
+        assert create_token(display_name="other") != first
         app.auth.token.revoke(first)
-        second = created()
+        second = create_token()
         assert second != first
         assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "token", "value": second})[0] == 200
-        third = created()
+        third = create_token()
         assert third != second
         assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "all"})[0] == 200
-        fourth = created()
+        fourth = create_token()
         assert fourth != third
-        caveau.write("auth/token/revoke", {"token": fourth})  # of which the agent learns nothing yet
+        caveau.write("auth/token/revoke", {"token": fourth})  # the agent does not see this revocation
         assert asked(address, "/v1/auth/token/lookup-self", X_Vault_Token=fourth)[0] == 403
-        assert created() != fourth
+        assert create_token() != fourth
         assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "nonsense", "value": "x"})[0] == 400
         assert asked(address, "/agent/v1/cache-clear", "POST", {})[2] == {
             "errors": ["failed to parse clear input: no type provided"]
         }
-        counters = {each["Name"]: each["Count"] for each in asked(address, "/agent/v1/metrics")[2]["Counters"]}
+        counters = {counter["Name"]: counter["Count"] for counter in asked(address, "/agent/v1/metrics")[2]["Counters"]}
         assert counters["vault.agent.cache.hit"] == counters["vault.agent.auth.success"] == 1
 
 
@@ -156,37 +156,37 @@ def test_an_answer_is_forgotten_that_expired_while_the_time_was_set_ahead(
     monkeypatch.setattr("caveau.agent.proxy.proxy.LOOK_SECONDS", 0.05)
     with proxy(caveau, home) as address, client(address) as app:
 
-        def created() -> str:
+        def create_token() -> str:
             return app.auth.token.create(policies=["default"], ttl="1h")["auth"]["client_token"]
 
-        first = created()
+        first = create_token()
         caveau.write("auth/token/revoke", {"token": first})
-        assert created() == first
+        assert create_token() == first
         set_ahead(monkeypatch)
-        until(lambda: created() != first)
+        until(lambda: create_token() != first)
 
 
 def test_a_token_that_may_not_look_itself_up_stays_in_the_cache(caveau: Server, home: Home) -> None:
     with proxy(caveau, home) as address, client(address) as app:
 
-        def created() -> str:
-            made = app.auth.token.create(policies=["web"], ttl="1h", no_default_policy=True)
-            return made["auth"]["client_token"]
+        def create_token() -> str:
+            response = app.auth.token.create(policies=["web"], ttl="1h", no_default_policy=True)
+            return response["auth"]["client_token"]
 
-        first = created()
+        first = create_token()
         assert asked(address, "/v1/secret/data/app", X_Vault_Token=first)[0] == 403
-        assert created() == first
+        assert create_token() == first
 
 
 def test_cached_tokens_are_renewed_and_replaced_at_their_maximum(caveau: Server, home: Home) -> None:
     with proxy(caveau, home) as address, client(address) as app:
 
-        def created() -> str:
+        def create_token() -> str:
             return app.auth.token.create(policies=["default"], ttl="1s", explicit_max_ttl="2s")["auth"]["client_token"]
 
-        first = created()
-        until(lambda: looked_up(caveau, created()).get("last_renewal_time"))
-        until(lambda: created() != first and looked_up(caveau, created()))
+        first = create_token()
+        until(lambda: looked_up(caveau, create_token()).get("last_renewal_time"))
+        until(lambda: create_token() != first and looked_up(caveau, create_token()))
 
 
 def test_the_agents_token_is_only_used_as_configured(caveau: Server, home: Home) -> None:
@@ -195,7 +195,7 @@ def test_the_agents_token_is_only_used_as_configured(caveau: Server, home: Home)
         assert asked(address, path)[0] == 403
     with proxy(caveau, home, token='api_proxy { use_auto_auth_token = "force" }') as address:
         assert asked(address, path, X_Vault_Token="nonsense")[0] == 200
-        for header in ({"Origin": "http://evil.example"}, {"Host": "evil.example:80"}):  # a page in a browser
+        for header in ({"Origin": "http://evil.example"}, {"Host": "evil.example:80"}):  # requests from a web page
             assert asked(address, path, **header)[0] == 403
         assert asked(address, path, Host="localhost")[0] == 200
 
@@ -218,7 +218,7 @@ def test_a_listener_can_ask_for_a_header_and_end_the_agent(caveau: Server, home:
         assert asked(address, "/agent/v1/quit", X_Vault_Request="true")[0] == 405
         assert asked(address, "/agent/v1/quit", "POST", X_Vault_Request="true")[0] == 200
     with proxy(caveau, home, listener='x_forwarded_for_authorized_addrs = "192.0.2.1"') as address:
-        for headers in ({}, {"X_Forwarded_For": "192.0.2.9"}):  # which do not come from this proxy
+        for headers in ({}, {"X_Forwarded_For": "192.0.2.9"}):  # not sent by the authorized proxy
             assert asked(address, "/v1/sys/health", **headers)[0] == 400
     with proxy(caveau, home, listener='role = "metrics_only"') as address:
         assert asked(address, "/v1/sys/health")[0] == 404
@@ -241,10 +241,10 @@ def test_a_sealed_server_is_waited_for(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"a": "b"}})
     with proxy(caveau, home, retries=9) as address, ThreadPoolExecutor() as threads:
         with caveau.failing(503, "secret/*"):
-            answer = threads.submit(asked, address, "/v1/secret/data/app")
+            future = threads.submit(asked, address, "/v1/secret/data/app")
             with pytest.raises(TimeoutError):
-                answer.result(0.5)
-        assert answer.result()[2]["data"]["data"] == {"a": "b"}
+                future.result(0.5)
+        assert future.result()[2]["data"]["data"] == {"a": "b"}
 
 
 def test_the_command_serves_a_unix_socket_too(caveau: Server, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Rendered files follow their secrets."""
+"""Rendered files are updated when their secrets change."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def test_leases_are_renewed_although_another_secret_was_deleted(
 def test_a_lease_outlives_a_quota_that_is_used_up(caveau: Server, home: Home) -> None:
     text = config(caveau, home, 'contents = "a"\ndestination = "$HOME/app"').replace("$HOME", str(home.folder))
     settings = load([str(home.write("agent.hcl", text))])
-    now, errors = 0.0, []  # a clock of its own: a busy machine would let a short lease expire
+    now, errors = 0.0, []  # a fake clock, because a short lease could expire on a busy machine
     sources = Sources(client_of(settings.vault, ""), settings.template_config, clock=lambda: now)
     sources.use(caveau.token)
 
@@ -161,24 +161,24 @@ def test_a_certificate_is_kept_over_a_restart_of_the_agent(caveau: Server, home:
     contents = '{{ with pkiCert "pki/issue/web" "common_name=a.example" }}{{ .Cert }}{{ .Data.CA }}{{ .Key }}{{ end }}'
     text = config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/web.pem"')
     text += 'template {\ncontents = "done"\ndestination = "$HOME/done"\n}'
-    made = []
+    rendered = []
     for _ in range(2):
         (home.folder / "done").unlink(missing_ok=True)
         with home.agent(text):
             until(lambda: home.read("done"))
-            made.append(home.read("web.pem"))
-    assert made[0].count("-----BEGIN CERTIFICATE") == 2
-    assert "PRIVATE KEY" in made[0]
-    assert made[0] == made[1]
+            rendered.append(home.read("web.pem"))
+    assert rendered[0].count("-----BEGIN CERTIFICATE") == 2
+    assert "PRIVATE KEY" in rendered[0]
+    assert rendered[0] == rendered[1]
 
 
 def public_keys(home: Home) -> tuple[bytes, bytes]:
-    """That of the certificate in one file, and that of the key in the other."""
+    """Return the public keys of the certificate in ``web.crt`` and of the private key in ``web.key``."""
     certificate = x509.load_pem_x509_certificate(home.read("web.crt").encode())
     key = load_pem_private_key(home.read("web.key").encode(), None)
     return tuple(
-        each.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-        for each in (certificate.public_key(), key.public_key())
+        public_key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+        for public_key in (certificate.public_key(), key.public_key())
     )
 
 
@@ -190,18 +190,18 @@ def test_a_certificate_and_its_key_can_have_a_file_each(caveau: Server, home: Ho
         contents = f'{{{{ with pkiCert "pki/issue/web" "common_name={name}" }}}}{{{{ .{part} }}}}{{{{ end }}}}'
         text += f'}}\ntemplate {{\ncontents = {json.dumps(contents)}\ndestination = "$HOME/{file}"\n'
     text = config(caveau, home, text.removeprefix("}\ntemplate {\n"))
-    made = []
+    rendered = []
     for _ in range(2):  # the second agent finds both files
         with home.agent(text + 'template {\ncontents = "done"\ndestination = "$HOME/done"\n}'):
             until(lambda: home.read("done"))
         (home.folder / "done").unlink()
-        made.append(home.read("web.crt"))
+        rendered.append(home.read("web.crt"))
         certificate, key = public_keys(home)
         assert certificate == key
-    assert made[0] == made[1]
-    (home.folder / "web.key").unlink()  # then the certificate is of no use
+    assert rendered[0] == rendered[1]
+    (home.folder / "web.key").unlink()  # the certificate is useless without its key
     with home.agent(text):
-        until(lambda: home.read("web.key") and home.read("web.crt") != made[0])
+        until(lambda: home.read("web.key") and home.read("web.crt") != rendered[0])
     certificate, key = public_keys(home)
     assert certificate == key
 
@@ -215,14 +215,14 @@ def test_a_certificate_for_a_csr_has_no_key(caveau: Server, home: Home) -> None:
     contents = '{{ with pkiCert "pki/sign/web" (file "$HOME/csr" | print "csr=") }}{{ .Cert }}'
     contents += "{{ range .CAChain }}{{ . }}{{ end }}{{ end }}"
     template = f'contents = {json.dumps(contents)}\ndestination = "$HOME/web.pem"'
-    made = []
+    rendered = []
     for _ in range(2):
         with home.agent(config(caveau, home, template)):
             until(lambda: home.read("web.pem"))
-        made.append(home.read("web.pem"))
-    assert made[0].count("-----BEGIN CERTIFICATE") == 2
-    assert made[0] == made[1]
-    assert len(caveau.client.list("pki/certs")["data"]["keys"]) == 2  # that of the CA is one of them
+        rendered.append(home.read("web.pem"))
+    assert rendered[0].count("-----BEGIN CERTIFICATE") == 2
+    assert rendered[0] == rendered[1]
+    assert len(caveau.client.list("pki/certs")["data"]["keys"]) == 2  # including the CA certificate
 
 
 def test_a_changed_template_is_rendered_after_a_signal(
@@ -265,7 +265,7 @@ def test_a_command_that_takes_too_long_is_ended_with_all_that_it_has_started(
           timeout = "1s"
         }"""
     os.mkfifo(home.folder / "lives")
-    # Without waiting for a writer: on a busy machine, the command may be ended before it has opened the file.
+    # Open without waiting for a writer: on a busy machine, the command may be killed before it opens the FIFO.
     with open(home.folder / "lives", "rb", opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK)) as lives:
         with home.agent(config(caveau, home, template)):
             until(lambda: "the command took more than 1 seconds" in caplog.text)
@@ -300,10 +300,10 @@ def test_other_permissions_apply_to_a_file_with_the_same_content(home: Home) -> 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 def test_a_file_with_the_same_content_gets_its_owner(home: Home) -> None:
     path, last = home.write("app", "same"), home.write("app.bak", "last")
-    theirs = FileTemplateConfig(destination=str(path), user="65534", backup=True)
-    assert Destination(theirs).write(b"same")
+    other_owner = FileTemplateConfig(destination=str(path), user="65534", backup=True)
+    assert Destination(other_owner).write(b"same")
     assert last.read_text() == "last"
-    assert not Destination(theirs).write(b"same")
+    assert not Destination(other_owner).write(b"same")
     assert path.stat().st_uid == 65534
 
 

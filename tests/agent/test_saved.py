@@ -1,4 +1,4 @@
-"""An agent in a pod continues with the token and the leases of the one before it."""
+"""With a persistent cache, an agent in a pod resumes with the token and leases of the previous agent."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def role(caveau: Server, home: Home) -> Server:
 
 
 def started(server: Server, home: Home, more: str = "") -> tuple[str, ...]:
-    """Start and end an agent. Returns its token, the rendered secret, and a token that an application gets from it."""
+    """Start and stop an agent. Return its token, the rendered secret, and a token that was created through it."""
     for name in ("rendered", "token"):
         (home.folder / name).unlink(missing_ok=True)
     with home.agent(CONFIG.format(address=server.address, more=more)) as agent:

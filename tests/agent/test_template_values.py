@@ -57,7 +57,7 @@ SEPARATOR = "\n--- next template ---\n"
 
 
 def _run_agent(command, server, directory):
-    """Render all templates into one file with an agent. Returns the bytes of each."""
+    """Run an agent that renders all templates into one file, and return the output bytes by template."""
     directory.mkdir()
     (directory / "token").write_text(server.token)
     (directory / "in").write_text(SEPARATOR.join(TEMPLATES))

@@ -1,4 +1,4 @@
-"""Templates are rendered like by ``bao agent``."""
+"""Templates render the same as in ``bao agent``."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def filled(caveau_server: Server) -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    made = tmp_path_factory.mktemp("templates")
-    (made / "some-file").write_text("from a file\n")
-    return made
+    directory = tmp_path_factory.mktemp("templates")
+    (directory / "some-file").write_text("from a file\n")
+    return directory
 
 
 @pytest.fixture(scope="module")
@@ -44,18 +44,18 @@ def sources(filled: Server, folder: Path) -> Sources:
         'auto_auth { method "token_file" { config = { token_file_path = "token" } } }\n' + blocks
     )
     config = load([str(folder / "agent.hcl")])
-    made = Sources(client_of(config.vault, ""), config.template_config)
-    made.use(filled.token)
-    return made
+    template_sources = Sources(client_of(config.vault, ""), config.template_config)
+    template_sources.use(filled.token)
+    return template_sources
 
 
 @pytest.fixture(scope="module")
 def expected(sources: Sources, folder: Path) -> Path:
-    """What ``bao agent`` renders."""
+    """The directory with the output of ``bao agent`` for every case."""
     command = [bao_binary(), "agent", "-exit-after-auth", "-config=agent.hcl"]
-    done = subprocess.run(command, cwd=folder, capture_output=True, env=clean_environment(folder), check=False)
+    result = subprocess.run(command, cwd=folder, capture_output=True, env=clean_environment(folder), check=False)
     missing = [text for number, text in enumerate(CASES) if not (folder / f"{number}.out").exists()]
-    assert done.returncode == 0, (missing, done.stderr.decode()[-2000:])
+    assert result.returncode == 0, (missing, result.stderr.decode()[-2000:])
     return folder
 
 

@@ -20,7 +20,7 @@ ANSWER = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi"
 
 
 class Answering:
-    """A server that gives the same answer to each request, or none. ``asked`` has the requests."""
+    """A server that sends the same response (possibly empty) to every request, and records them in ``requests``."""
 
     def __init__(self, answer: str) -> None:
         self.answer = answer
@@ -35,23 +35,23 @@ class Answering:
 
 
 @contextlib.asynccontextmanager
-async def answering(answer: str, tls: ssl.SSLContext | None = None) -> AsyncIterator[Answering]:
-    made = Answering(answer)
-    server = await asyncio.start_server(made.serve, "127.0.0.1", 0, ssl=tls)
-    made.address = f"{'https' if tls else 'http'}://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+async def answering(response: str, tls: ssl.SSLContext | None = None) -> AsyncIterator[Answering]:
+    stub = Answering(response)
+    server = await asyncio.start_server(stub.serve, "127.0.0.1", 0, ssl=tls)
+    stub.address = f"{'https' if tls else 'http'}://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     try:
-        yield made
+        yield stub
     finally:
         server.close()
 
 
 @contextlib.asynccontextmanager
 async def reaching(server: Answering, tls: TLS | None = None, **options: Any) -> AsyncIterator[Upstream]:
-    made = Upstream(parse_address(server.address), tls or TLS(), **{"attempts": 1, **options})
+    upstream = Upstream(parse_address(server.address), tls or TLS(), **{"attempts": 1, **options})
     try:
-        yield made
+        yield upstream
     finally:
-        await made.close()
+        await upstream.close()
 
 
 async def test_all_lines_of_a_header_are_passed_on() -> None:
@@ -74,7 +74,7 @@ async def test_a_request_that_takes_too_long_is_not_sent_again() -> None:
     async with answering("") as server, reaching(server, attempts=3, timeout=0.1) as sender:
         with pytest.raises(Unreachable):
             await sender.send("POST", "/v1/a", {}, "", b"")
-        await until(lambda: bool(server.asked))  # on a busy machine, it reads the request after that time
+        await until(lambda: bool(server.asked))  # a busy machine may read the request after the timeout
         assert len(server.asked) == 1
 
 
@@ -94,14 +94,14 @@ def authorities(tmp_path: Path) -> tuple[Authority, Authority]:
 
 @pytest.fixture
 def tls(authorities: tuple[Authority, Authority]) -> ssl.SSLContext:
-    """For a server whose certificate is of the new authority."""
-    made, pair = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), authorities[1].issue("server")
-    made.load_cert_chain(pair.cert, pair.key)
-    return made
+    """A server TLS context with a certificate from the new CA."""
+    context, pair = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH), authorities[1].issue("server")
+    context.load_cert_chain(pair.cert, pair.key)
+    return context
 
 
 async def test_replaced_certificates_are_read(authorities: tuple[Authority, Authority], tls: ssl.SSLContext) -> None:
-    trusted, new = (each.pem for each in authorities)
+    trusted, new = (ca.pem for ca in authorities)
     async with answering(ANSWER, tls) as server, reaching(server, TLS(ca_cert=str(trusted))) as sender:
         with pytest.raises(Unreachable):
             await sender.send("GET", "/v1/a", {}, "", b"")

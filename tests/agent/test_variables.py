@@ -1,4 +1,4 @@
-"""Which names of fields become environment variables: all but those that make programs run other code."""
+"""Field names become environment variables, except for names that could make a process run other code."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def test_names_that_are_none_are_left_out(name: str) -> None:
 
 
 def test_a_variable_with_the_path_of_a_file_counts_with_its_whole_name() -> None:
-    """The file has what the secret says, so ``aws`` would run its ``credential_process``."""
+    """The file contains the secret's value, so ``aws`` would run a ``credential_process`` defined in it."""
     assert objection("AWS_CONFIG") == ""
     assert objection("AWS_CONFIG", "_FILE")
     assert objection("PATH")
@@ -64,6 +64,6 @@ def test_a_message_shows_no_control_characters_and_has_an_end() -> None:
     ("BASH_ENV", "$(echo ran >&2)"), ("BASH_FUNC_true%%", "() { echo ran; }"),
 ])  # fmt: skip
 def test_a_shell_obeys_what_is_left_out(variable: str, value: str) -> None:
-    done = subprocess.run(["bash", "-c", "true"], env={variable: value}, capture_output=True, text=True, check=False)
-    assert "ran" in done.stdout + done.stderr
+    result = subprocess.run(["bash", "-c", "true"], env={variable: value}, capture_output=True, text=True, check=False)
+    assert "ran" in result.stdout + result.stderr
     assert objection(variable)

@@ -1,4 +1,4 @@
-"""Renews tokens that an old server has issued, as ``auth/token/renew`` does."""
+"""Renews tokens that were migrated from Vault or OpenBao, as ``auth/token/renew`` does."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ async def renew(
     server: Server, kind: str, internal: Mapping[str, Any], meta: Mapping[str, str], policies: Sequence[str] = (),
     **request: Any,
 ) -> Auth:  # fmt: skip
-    """``internal`` and ``meta`` are what the old server has kept about the login."""
+    """Renew a migrated token. ``internal`` and ``meta`` are the login data that the old server stored."""
     mount = server.tenant.router.get(f"auth/{kind}/")
     auth = Auth([*policies], meta=meta, internal=mount.engine.adopted_login(internal, meta))
 

@@ -1,4 +1,4 @@
-"""AWS, as moto serves it: it verifies signatures and policies. And identity documents of instances, signed here."""
+"""A mock of AWS, served by moto, that verifies signatures and policies. Also signs instance identity documents."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ def _document(statement: Mapping[str, Any]) -> str:
 
 
 class Aws:
-    """``endpoint``: its URL. ``key``: signs the documents of instances; ``certificate`` (PEM) verifies them."""
+    """A mock AWS account at the URL ``endpoint``.
+
+    ``key`` signs instance identity documents, and ``certificate`` (PEM) verifies them.
+    """
 
     def __init__(self, endpoint: str) -> None:
         from moto.iam.models import iam_backends
@@ -52,7 +55,7 @@ class Aws:
 
     @cached_property
     def ec2(self) -> Any:
-        from moto.ec2.models import ec2_backends  # takes long
+        from moto.ec2.models import ec2_backends  # slow to import
 
         return ec2_backends[ACCOUNT][REGION]
 
@@ -61,37 +64,37 @@ class Aws:
         self.iam.create_user(REGION, name, path)
         if allowed:
             self.iam.put_user_policy(name, "p", _document(allowed))
-        made = self.iam.create_access_key(name)
-        return Credentials(made.access_key_id, made.secret_access_key)
+        access_key = self.iam.create_access_key(name)
+        return Credentials(access_key.access_key_id, access_key.secret_access_key)
 
     def role(self, name: str, path: str = "/") -> str:
-        """Create a role that everybody may assume and that may do everything. Returns its ARN."""
-        made = self.iam.create_role(name, _document(_TRUST), path, None, "", [], None)
+        """Create a role that anyone can assume and that has all permissions. Return its ARN."""
+        role = self.iam.create_role(name, _document(_TRUST), path, None, "", [], None)
         self.iam.put_role_policy(name, "p", _document(_ANY))
-        return str(made.arn)
+        return str(role.arn)
 
     def session(self, role: str, name: str) -> Credentials:
-        """Assume a role."""
-        made = self.sts.assume_role(REGION, name, role, "", 3600, "")
-        return Credentials(made.access_key_id, made.secret_access_key, made.session_token)
+        """Assume a role and return the session credentials."""
+        session = self.sts.assume_role(REGION, name, role, "", 3600, "")
+        return Credentials(session.access_key_id, session.secret_access_key, session.session_token)
 
     def instance(self, role: str) -> str:
         """Start an instance with a role, and return its id."""
         if role not in self.iam.instance_profiles:
             self.iam.create_instance_profile(role, "/", [role])
         kind = {"instance_type": "t3.micro", "is_instance_type_default": False, "tags": {}, "region_name": REGION}
-        made = self.ec2.run_instances("ami-1", 1, None, [], **kind).instances[0]
-        self.ec2.associate_iam_instance_profile(instance_id=made.id, iam_instance_profile_name=role)
-        return str(made.id)
+        instance = self.ec2.run_instances("ami-1", 1, None, [], **kind).instances[0]
+        self.ec2.associate_iam_instance_profile(instance_id=instance.id, iam_instance_profile_name=role)
+        return str(instance.id)
 
     def document(self, instance: str, **changes: Any) -> bytes:
-        """The identity document of an instance."""
+        """Return the identity document of an instance."""
         fields = {"instanceId": instance, "imageId": "ami-1", "accountId": ACCOUNT, "region": REGION,
                   "pendingTime": "2026-01-02T03:04:05Z", "privateIp": "10.0.0.1"}  # fmt: skip
         return json.dumps(fields | changes, indent=2).encode()
 
     def write_dsa(self, file: Path) -> str:
-        """Write a new DSA key and its certificate. Returns the certificate."""
+        """Write a new DSA key and its certificate to ``file``, and return the certificate."""
         key = dsa.generate_private_key(1024)
         certificate = _certificate(key).public_bytes(serialization.Encoding.PEM)
         form = serialization.PrivateFormat.PKCS8
@@ -101,11 +104,12 @@ class Aws:
         return certificate.decode()
 
     def signature(self, document: bytes) -> dict[str, str]:
-        """The parameters of a login with a document and its separate signature."""
+        """Return the login parameters for an identity document with a detached signature."""
         signed = self.key.sign(document, padding.PKCS1v15(), hashes.SHA256())
         return {"identity": base64.b64encode(document).decode(), "signature": base64.b64encode(signed).decode()}
 
     def pkcs7(self, document: bytes) -> str:
+        """Return ``document`` as a signed PKCS #7 message in base64."""
         builder = pkcs7.PKCS7SignatureBuilder().set_data(document).add_signer(self._x509, self.key, hashes.SHA256())
         options = [pkcs7.PKCS7Options.Binary, pkcs7.PKCS7Options.NoCerts]
         return base64.b64encode(builder.sign(serialization.Encoding.DER, options)).decode()
@@ -128,9 +132,9 @@ def signed(
     body: str = "Action=GetCallerIdentity&Version=2011-06-15",
     headers: Mapping[str, str] | None = None,
 ) -> dict[str, Any]:
-    """The parameters of a login: a request to STS, signed with botocore."""
-    given = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8", **(headers or {})}
-    request = AWSRequest("POST", url, given, body)
+    """Return the parameters of an IAM login: an STS request signed with botocore."""
+    all_headers = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8", **(headers or {})}
+    request = AWSRequest("POST", url, all_headers, body)
     SigV4Auth(credentials, "sts", region).add_auth(request)
     return {
         "iam_http_request_method": "POST",
@@ -142,6 +146,7 @@ def signed(
 
 @contextlib.contextmanager
 def aws() -> Iterator[Aws]:
+    """Run a moto server on loopback and yield its account."""
     from moto import settings
     from moto.server import ThreadedMotoServer
 
@@ -149,10 +154,10 @@ def aws() -> Iterator[Aws]:
     server.start()
     endpoint = "http://{}:{}".format(*server.get_host_and_port())
 
-    made = Aws(endpoint)
-    made.web_server = server._server
+    account = Aws(endpoint)
+    account.web_server = server._server
     try:
         with mock.patch.object(settings, "INITIAL_NO_AUTH_ACTION_COUNT", 0):  # from here on, moto verifies signatures
-            yield made
+            yield account
     finally:
         server.stop()

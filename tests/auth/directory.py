@@ -1,8 +1,8 @@
-"""An LDAP directory for tests: a real ``slapd`` with a few people and groups, on loopback ports of its own.
+"""An LDAP directory for tests: a real ``slapd`` with a few users and groups, on free loopback ports.
 
-It also has what logins need of Active Directory: the attributes ``userPrincipalName``, ``objectSid`` and
-``tokenGroups``. Active Directory also accepts names such as ``ann@house.example`` in place of a DN, and new
-passwords in the attribute ``unicodePwd``; `active_directory` translates them.
+It also has the Active Directory attributes that logins need: ``userPrincipalName``, ``objectSid`` and ``tokenGroups``.
+Active Directory also accepts names such as ``ann@house.example`` in place of a DN, and new passwords in the attribute
+``unicodePwd``; `active_directory` translates them.
 """
 
 from __future__ import annotations
@@ -169,17 +169,18 @@ objectSid: S-everyone
 
 @dataclass(frozen=True, slots=True)
 class Directory:
-    """``ca``: the certificate that its own is signed by (PEM). ``client``: a certificate that it accepts, and its
-    key."""
+    """A running LDAP server. ``ca`` is its CA certificate (PEM), and ``client`` is a client certificate and key that it
+    accepts.
+    """
 
     port: int
     tls_port: int
     ca: str
     client: tuple[str, str]
-    tls: ssl.SSLContext  # with its certificate
+    tls: ssl.SSLContext  # a server context with its certificate
 
     def restore_reader(self, password: str = READER_PASSWORD) -> None:
-        """Give the account READER its first password again, or another one."""
+        """Reset the password of the READER account, by default to its initial value."""
         self.set_password(READER, password)
 
     def set_password(self, dn: str, password: str) -> None:
@@ -187,7 +188,7 @@ class Directory:
             assert admin.extend.standard.modify_password(dn, new_password=password)
 
     def admin(self) -> Any:
-        """A connection of ldap3 that may do everything."""
+        """Return an ldap3 connection with administrator permissions."""
         import ldap3
 
         return ldap3.Connection(ldap3.Server(self.url, get_info=ldap3.NONE), f"cn=admin,{BASE}", "admin")
@@ -202,16 +203,16 @@ class Directory:
 
 
 def certificates(address: str) -> dict[str, str]:
-    """A certificate for a server at ``address``, its key and its CA, by the names of their files (PEM)."""
-    authority = _certified("house")
-    certificate, key = _pems(*_certified("server", authority, address))
-    return {"ca.pem": _pems(*authority)[0], "server.pem": certificate, "server-key.pem": key}
+    """Return a server certificate for ``address``, its key and its CA certificate as PEM, by file name."""
+    ca = _certified("house")
+    certificate, key = _pems(*_certified("server", ca, address))
+    return {"ca.pem": _pems(*ca)[0], "server.pem": certificate, "server-key.pem": key}
 
 
 def _certified(
     name: str, issuer: tuple[x509.Certificate, ec.EllipticCurvePrivateKey] | None = None, address: str = "127.0.0.1"
 ):
-    """A certificate for ``address`` and its key; without an issuer that of a CA."""
+    """Create a certificate for ``address`` and return it with its key. Without ``issuer``, create a self-signed CA."""
     now, key = datetime.datetime.now(datetime.UTC), ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     certificate = (
@@ -234,11 +235,11 @@ def _pems(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> tup
 
 @contextlib.contextmanager
 def directory(home: Path) -> Iterator[Directory]:
-    """Raises FileNotFoundError without ``slapd``."""
+    """Run ``slapd`` with its files in ``home``. Raises FileNotFoundError if it is not installed."""
     if SLAPD is None:
         raise FileNotFoundError("slapd is not installed")
-    authority = _certified("house")
-    ca, (certificate, key) = _pems(*authority)[0], _pems(*_certified("server", authority))
+    issuer = _certified("house")
+    ca, (certificate, key) = _pems(*issuer)[0], _pems(*_certified("server", issuer))
     for name, text in (("ca.pem", ca), ("server.pem", certificate), ("server-key.pem", key), ("entries.ldif", ENTRIES),
                        ("slapd.conf", CONFIG.format(home=home, base=BASE))):  # fmt: skip
         (home / name).write_text(text)
@@ -248,14 +249,16 @@ def directory(home: Path) -> Iterator[Directory]:
     port, tls_port = free_port(), free_port()
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(home / "server.pem", home / "server-key.pem")
-    made = Directory(port, tls_port, ca, _pems(*_certified("client", authority)), tls)
+    server = Directory(port, tls_port, ca, _pems(*_certified("client", issuer)), tls)
     with (home / "log").open("wb") as log:
         process = subprocess.Popen(
-            [SLAPD, "-d", "0", "-f", home / "slapd.conf", "-h", f"{made.url} {made.tls_url}"], stdout=log, stderr=log
+            [SLAPD, "-d", "0", "-f", home / "slapd.conf", "-h", f"{server.url} {server.tls_url}"],
+            stdout=log,
+            stderr=log,
         )
     try:
         _await(process, port, home / "log")
-        yield made
+        yield server
     finally:
         process.terminate()
         process.wait()
@@ -272,15 +275,18 @@ def _await(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
 
 @contextlib.contextmanager
 def active_directory(port: int, tls: ssl.SSLContext | None = None) -> Iterator[str]:
-    """Like ``slapd`` at ``port``, but whoever binds as NAME@house.example is the user NAME (alee: ann), and
-    ``unicodePwd`` is the password. Yields its URL."""
+    """Run a proxy for the ``slapd`` at ``port`` that imitates Active Directory, and yield its URL.
+
+    A bind as NAME@house.example authenticates the user NAME (``alee`` maps to ``ann``), and a write to ``unicodePwd``
+    sets the password.
+    """
     from ldap3 import MODIFY_REPLACE
     from ldap3.operation.modify import modify_operation
     from ldap3.protocol.rfc4511 import LDAPMessage
     from pyasn1.codec.ber import decoder, encoder
     from pyasn1.error import PyAsn1Error
 
-    def translated(raw: bytes) -> bytes:
+    def translate(raw: bytes) -> bytes:
         try:
             message, rest = decoder.decode(raw, asn1Spec=LDAPMessage())
         except PyAsn1Error:  # a search, whose filter it cannot read
@@ -308,14 +314,14 @@ def active_directory(port: int, tls: ssl.SSLContext | None = None) -> Iterator[s
                 self.request = tls.wrap_socket(self.request, server_side=True)
 
         def finish(self) -> None:
-            self.request.close()  # the server would only close the connection without TLS
+            self.request.close()  # socketserver would close only the socket without TLS
 
         def handle(self) -> None:
             with socket.create_connection(("127.0.0.1", port)) as server:
                 back = threading.Thread(target=self.answer, args=(server,))
                 back.start()
                 while raw := self.request.recv(1 << 16):
-                    server.sendall(translated(raw))
+                    server.sendall(translate(raw))
                 server.shutdown(socket.SHUT_WR)
                 back.join()
 
@@ -336,7 +342,7 @@ def active_directory(port: int, tls: ssl.SSLContext | None = None) -> Iterator[s
 
 @contextlib.contextmanager
 def busy_directory() -> Iterator[str]:
-    """A replica that can be reached, but answers all binds with "busy". Yields its URL."""
+    """Run a reachable replica that responds to every bind with "busy", and yield its URL."""
     from ldap3.protocol.rfc4511 import LDAPMessage
     from pyasn1.codec.ber import decoder, encoder
 
@@ -346,8 +352,8 @@ def busy_directory() -> Iterator[str]:
                 message, _ = decoder.decode(raw, asn1Spec=LDAPMessage())
                 if message["protocolOp"].getName() == "bindRequest":
                     busy = b"\x61\x07\x0a\x01\x33\x04\x00\x04\x00"  # resultCode 51, no DN, and no message
-                    answer = encoder.encode(message["messageID"]) + busy
-                    self.request.sendall(bytes([0x30, len(answer)]) + answer)
+                    response = encoder.encode(message["messageID"]) + busy
+                    self.request.sendall(bytes([0x30, len(response)]) + response)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.05,))

@@ -1,4 +1,4 @@
-"""Google Cloud, as far as its documentation describes what logins and the secrets engine need."""
+"""A mock of the Google Cloud APIs that the auth method and the secrets engine use, based on their documentation."""
 
 from __future__ import annotations
 
@@ -22,8 +22,11 @@ _AT_SERVICE = re.compile(r"/at/(\w+)(/.*)")
 
 
 class Google(Iam):
-    """``accounts``: service accounts by their e-mail address. ``own``: the key that signs identity tokens. ``web``: the
-    key of all service accounts, which differ only in its id."""
+    """A mock of Google Cloud.
+
+    ``accounts`` holds the service accounts by email address. ``google_key`` signs identity tokens. ``web`` is the
+    private key that all service accounts share; only the key IDs differ.
+    """
 
     def __init__(self) -> None:
         self.own = RSA
@@ -33,27 +36,27 @@ class Google(Iam):
 
     def reset(self) -> None:
         super().reset()
-        self.busy: list[tuple[int, str]] = []  # refusals because of too many requests
+        self.busy: list[tuple[int, str]] = []  # queued rate limit errors
         self.watch: Callable[[str], None] = lambda step: None  # called before and after each change
         for email in (SERVER, WEB):
             self.add_account(email)
         self.instances = {"web-1": {"id": "42", "status": "RUNNING", "labels": {"env": "prod"}}}
 
     def credentials(self) -> str:
-        """The JSON key of the server's own service account."""
+        """Return the JSON key of the server's own service account."""
         return self.add_key(SERVER, "first")
 
     def endpoints(self, *services: str) -> dict[str, str]:
-        """For ``custom_endpoint``: an address for each service, which answers only what this service would."""
+        """Return a ``custom_endpoint`` value with one URL per service. Each URL serves only that service's API."""
         return {service: f"{self.address}/at/{service}" for service in services}
 
     def signed(self, key: Any = None, **claims: Any) -> str:
-        """A token that a service account has signed itself."""
+        """Return a JWT that is self-signed by a service account."""
         payload = {"iss": WEB, "sub": WEB, "aud": "vault/r", "exp": int(time.time()) + 600}
         return jwt.encode(payload | claims, key or self.web, "RS256", {"kid": "1"})
 
     def identity(self, **changes: Any) -> str:
-        """The identity token of an instance."""
+        """Return the identity token of an instance."""
         compute = {"instance_id": "42", "instance_name": "web-1", "project_id": "shop", "project_number": 7,
                    "zone": "europe-west1-b", "instance_creation_timestamp": 1_700_000_000}  # fmt: skip
         return self.signed(
@@ -62,6 +65,7 @@ class Google(Iam):
         )  # fmt: skip
 
     def answer(self, request: Any, body: bytes) -> object:
+        """Handle an HTTP request and return the response body. Raises Refusal for an error response."""
         path = unquote(urlsplit(request.path).path)
         public = {"/oauth2/v3/certs": self.own, f"/service_accounts/v1/jwk/{WEB}": self.web}
         if path in public:
@@ -83,15 +87,15 @@ class Google(Iam):
             return self.instances_of_group(parse_qs(urlsplit(request.path).query))
         if request.command != "GET":
             self.watch(f"before {request.command} {path}")
-        found = self.look_up(request, path, json.loads(body or b"{}"))
+        response = self.look_up(request, path, json.loads(body or b"{}"))
         if request.command != "GET":
             self.watch(f"after {request.command} {path}")
-        if found is None:
+        if response is None:
             raise refusal(404, "NOT_FOUND")
-        return found
+        return response
 
     def grant(self, form: dict[str, list[str]]) -> object:
-        """An access token for the key of a service account (RFC 7523)."""
+        """Exchange a JWT signed with a service account key for an access token (RFC 7523)."""
         if form["grant_type"] != ["urn:ietf:params:oauth:grant-type:jwt-bearer"]:
             raise Refusal(400, {"error": "unsupported_grant_type"})
         assertion = form["assertion"][0]
@@ -111,32 +115,33 @@ class Google(Iam):
         return {"access_token": f"ya29.{id}", "expires_in": 3599, "token_type": "Bearer"}
 
     def look_up(self, request: Any, path: str, body: Any) -> object:
+        """Route an authenticated request to the mock of its service. Return None if the resource does not exist."""
         service, query = "", dict(parse_qsl(urlsplit(request.path).query))
-        if found := _AT_SERVICE.fullmatch(path):
-            service, path = found.groups()
+        if match := _AT_SERVICE.fullmatch(path):
+            service, path = match.groups()
         if service == "iamcredentials":
             return self.impersonate(path, body)
-        if service in ("", "iam") and (answer := self.answer_iam(request.command, path, query, body)) is not None:
-            return answer
+        if service in ("", "iam") and (response := self.answer_iam(request.command, path, query, body)) is not None:
+            return response
         if service:
-            sent = (request.headers, body) if request.command == "PATCH" else body
-            return self.answer_policy(service, request.command, path, query, sent)
+            payload = (request.headers, body) if request.command == "PATCH" else body
+            return self.answer_policy(service, request.command, path, query, payload)
         if path == "/v1/projects/shop:getAncestry":
             return {"ancestor": [{"resourceId": {"type": "project", "id": "shop"}},
                                  {"resourceId": {"type": "organization", "id": "9"}}]}  # fmt: skip
         return self.instances.get(path.removeprefix("/compute/v1/projects/shop/zones/europe-west1-b/instances/"))
 
     def instances_of_group(self, query: dict[str, list[str]]) -> object:
-        """The instances of a group. A page has one."""
+        """Return one page of the instances of a group. Each page has one instance."""
         names = ["web-0", "web-1"]
         page = int(query.get("pageToken", "0")[0])
-        found = {"items": [{"instance": f"https://x/projects/shop/zones/europe-west1-b/instances/{names[page]}"}]}
-        return found | ({"nextPageToken": str(page + 1)} if page + 1 < len(names) else {})
+        response = {"items": [{"instance": f"https://x/projects/shop/zones/europe-west1-b/instances/{names[page]}"}]}
+        return response | ({"nextPageToken": str(page + 1)} if page + 1 < len(names) else {})
 
 
 @contextlib.contextmanager
 def google() -> Iterator[Google]:
-    made = Google()
-    with serving(made.answer) as place:
-        made.address = f"http://{place}"
-        yield made
+    cloud = Google()
+    with serving(cloud.answer) as address:
+        cloud.address = f"http://{address}"
+        yield cloud

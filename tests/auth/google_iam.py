@@ -1,6 +1,6 @@
-"""Service accounts, their keys, and IAM policies, as Google's documentation describes them.
+"""A mock of service accounts, their keys and IAM policies, based on Google's documentation.
 
-Changes become visible only after a while: ``delay`` is the number of requests that do not know yet of something new.
+Changes are eventually consistent: ``delay`` is the number of requests that do not see a new object yet.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def refusal(code: int, status: str, message: str = "") -> Refusal:
 INVALID, MISSING = (400, "INVALID_ARGUMENT"), (404, "NOT_FOUND")
 
 POLICIES: Mapping[str, tuple[str, str, str, str, str]] = {
-    # service: how its policies are read (method, ending, parameter) and written (method, ending)
+    # service: how policies are read (method, path suffix, version parameter) and written (method, path suffix)
     "cloudresourcemanager": ("POST", ":getIamPolicy", "body", "POST", ":setIamPolicy"),
     "iam": ("POST", ":getIamPolicy", "options.requestedPolicyVersion", "POST", ":setIamPolicy"),
     "pubsub": ("GET", ":getIamPolicy", "options.requestedPolicyVersion", "POST", ":setIamPolicy"),
@@ -43,16 +43,20 @@ POLICIES: Mapping[str, tuple[str, str, str, str, str]] = {
 
 
 class Iam:
-    """``accounts``: service accounts by their e-mail address. ``keys``: the times of their keys, by address and id.
-    ``policies``: by service and path, such as ``pubsub/v1/projects/shop/topics/t``. ``datasets``: in the same way."""
+    """The IAM state of the mock.
+
+    ``accounts`` holds service accounts by email address, and ``keys`` the creation times of their keys by email address
+    and key ID. ``policies`` and ``datasets`` are keyed by service and path, such as
+    ``pubsub/v1/projects/shop/topics/t``.
+    """
 
     def __init__(self, pem: str) -> None:
         self.address, self._pem = "", pem
         self.reset()
 
     def reset(self) -> None:
-        """Forget everything."""
-        self.now = time.time  # tests with a clock of their own put it here
+        """Discard all state."""
+        self.now = time.time  # tests with a fake clock replace this
         self.accounts: dict[str, dict[str, Any]] = {}
         self.keys: dict[str, dict[str, float]] = {}
         self.policies: dict[str, dict[str, Any]] = {}
@@ -60,54 +64,61 @@ class Iam:
         self.delay = 0
         self.may_impersonate: set[str] = set()
         self.locked: set[str] = set()  # accounts that cannot be deleted now
-        self._unseen: dict[str, int] = {}  # accounts and keys, and how many requests still do not know them
+        self._unseen: dict[str, int] = {}  # per account or key, the number of requests that will not see it yet
         self._numbers = itertools.count(10**20)
 
     # Accounts
 
     def add_account(self, email: str, project: str = "", **more: str) -> dict[str, Any]:
         project = project or email.split("@")[1].split(".")[0]
-        made = {"name": f"projects/{project}/serviceAccounts/{email}", "email": email, "projectId": project,
+        account = {"name": f"projects/{project}/serviceAccounts/{email}", "email": email, "projectId": project,
                 "uniqueId": str(next(self._numbers)), **more}  # fmt: skip
-        self.accounts[email], self.keys[email] = made, {}
-        return made
+        self.accounts[email], self.keys[email] = account, {}
+        return account
 
     def add_key(self, email: str, id: str) -> str:
-        """Add a key that Google accepts already, and return its JSON."""
+        """Add a key that is valid immediately, and return its JSON."""
         self.keys[email][id] = self.now()
         return json.dumps({"type": "service_account", "client_email": email, "private_key": self._pem,
                            "project_id": self.accounts[email]["projectId"], "private_key_id": id,
                            "token_uri": f"{self.address}/token"})  # fmt: skip
 
     def hides(self, name: str) -> bool:
-        """Whether this request does not know something new yet."""
-        left = self._unseen.get(name, 0)
-        self._unseen[name] = max(left - 1, 0)
-        return left > 0
+        """Return whether a new account or key is still invisible to this request, and count the request."""
+        remaining = self._unseen.get(name, 0)
+        self._unseen[name] = max(remaining - 1, 0)
+        return remaining > 0
 
     def hide(self, name: str, requests: int) -> None:
-        """Let so many requests not know an account or a key. Google's servers do not all learn of it at once."""
+        """Make an account or key invisible to the next ``requests`` requests, to simulate propagation delay."""
         self._unseen[name] = requests
 
     def accept(self) -> None:
-        """Let everybody know everything."""
+        """Finish propagation, so that all accounts and keys are visible."""
         self._unseen.clear()
 
     def answer_iam(self, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
-        """Answer a request to iam.googleapis.com; None if there is no such path."""
-        found = _ACCOUNTS.fullmatch(path)
-        if found is None:
+        """Handle a request to iam.googleapis.com. Return None if the path is unknown."""
+        match = _ACCOUNTS.fullmatch(path)
+        if match is None:
             return None
-        project, who, keys, key, verb = found.groups()
+        project, account_id, keys, key, verb = match.groups()
         if verb in ("getIamPolicy", "setIamPolicy"):
             return self.answer_policy("iam", method, path, query, body)
-        if who is None:
+        if account_id is None:
             return self._create_account(project, body) if method == "POST" else self._list_accounts(project, query)
-        account = next((each for each in self.accounts.values() if who in (each["email"], each["uniqueId"])), None)
+        account = next(
+            (
+                candidate
+                for candidate in self.accounts.values()
+                if account_id in (candidate["email"], candidate["uniqueId"])
+            ),
+            None,
+        )
         if account is None or project not in ("-", account["projectId"]) or self.hides(account["email"]):
-            if project == "-":  # as documented: without the project, Google does not say what is missing
+            if project == "-":  # as documented: without a project, Google does not reveal whether it exists
                 raise refusal(403, "PERMISSION_DENIED", "Permission denied on resource (or it may not exist).")
-            raise refusal(*MISSING, f"Unknown service account {who}")
+            raise refusal(*MISSING, f"Unknown service account {account_id}")
         email = account["email"]
         if keys:
             return self._answer_key(method, email, key, query, body)
@@ -120,8 +131,8 @@ class Iam:
         return account
 
     def _create_account(self, project: str, body: Any) -> object:
-        id, given = body["accountId"], body.get("serviceAccount", {})
-        if not _ACCOUNT_ID.fullmatch(id) or len(given.get("displayName", "").encode()) > 100:
+        id, fields = body["accountId"], body.get("serviceAccount", {})
+        if not _ACCOUNT_ID.fullmatch(id) or len(fields.get("displayName", "").encode()) > 100:
             raise refusal(*INVALID, f"Invalid value for accountId {id!r} or displayName")
         if project == "forbidden":
             raise refusal(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.create' denied on resource")
@@ -131,10 +142,10 @@ class Iam:
         if len(self.accounts) >= _MOST_ACCOUNTS:
             raise refusal(429, "RESOURCE_EXHAUSTED", "Maximum number of service accounts on project reached.")
         self._unseen |= {email: self.delay, f"member {email}": self.delay}
-        return self.add_account(email, project, **{k: given[k] for k in ("displayName", "description") if k in given})
+        return self.add_account(email, project, **{k: fields[k] for k in ("displayName", "description") if k in fields})
 
     def _list_accounts(self, project: str, query: Mapping[str, str]) -> object:
-        names = sorted(email for email, each in self.accounts.items() if each["projectId"] == project)
+        names = sorted(email for email, account in self.accounts.items() if account["projectId"] == project)
         start, size = int(query.get("pageToken", 0)), min(int(query.get("pageSize", 20)), 100)
         more = {"nextPageToken": str(start + size)} if start + size < len(names) else {}
         return {"accounts": [self.accounts[name] for name in names[start : start + size]], **more}
@@ -157,7 +168,7 @@ class Iam:
             return {"name": f"{parent}/keys/{new}", "keyAlgorithm": algorithm, "privateKeyType": type,
                     "privateKeyData": base64.b64encode(data.encode()).decode()}  # fmt: skip
         if id is None:
-            if query != {"keyTypes": "USER_MANAGED"}:  # Google's own keys would be there too
+            if query != {"keyTypes": "USER_MANAGED"}:  # the list would otherwise include Google-managed keys
                 raise refusal(*INVALID, "this test wants only user-managed keys")
             return {"keys": [{"name": f"{parent}/keys/{id}", "validAfterTime": rfc3339(at)} for id, at in keys.items()]}
         if id not in keys:
@@ -168,55 +179,66 @@ class Iam:
         return {"name": f"{parent}/keys/{id}"}
 
     def impersonate(self, path: str, body: Any) -> object:
-        """Answer a request to iamcredentials.googleapis.com."""
-        found = re.fullmatch(r"/v1/projects/-/serviceAccounts/([^/:]+):generateAccessToken", path)
-        if found is None:
+        """Handle a request to iamcredentials.googleapis.com."""
+        match = re.fullmatch(r"/v1/projects/-/serviceAccounts/([^/:]+):generateAccessToken", path)
+        if match is None:
             raise refusal(*MISSING)
-        if found[1] not in self.may_impersonate:
+        if match[1] not in self.may_impersonate:
             raise refusal(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.getAccessToken' denied")
         seconds = int(body.get("lifetime", "3600s").removesuffix("s"))
         if not body.get("scope") or not 0 < seconds <= 3600:
             raise refusal(*INVALID, "The lifetime must be at most 3600s, and scope must not be empty")
-        return {"accessToken": f"ya29.{found[1]}", "expireTime": rfc3339(int(self.now()) + seconds)}
+        return {"accessToken": f"ya29.{match[1]}", "expireTime": rfc3339(int(self.now()) + seconds)}
 
     # Policies
 
     def answer_policy(self, service: str, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
-        """Answer a request for the IAM policy of a resource."""
+        """Handle a request that reads or writes the IAM policy of a resource."""
         if service == "bigquery":
             return self._answer_dataset(method, path, query, body)
-        reads, ending, parameter, writes, other = POLICIES[service]
-        is_write = method == writes and path.endswith(other) and (method != reads or ending != other)
-        if not (is_write or (method == reads and path.endswith(ending))):
+        read_method, read_suffix, parameter, write_method, write_suffix = POLICIES[service]
+        is_write = (
+            method == write_method
+            and path.endswith(write_suffix)
+            and (method != read_method or read_suffix != write_suffix)
+        )
+        if not (is_write or (method == read_method and path.endswith(read_suffix))):
             raise refusal(*MISSING, "Method not found.")
-        policy = self.policies.get(service + path.removesuffix(other if is_write else ending))
+        policy = self.policies.get(service + path.removesuffix(write_suffix if is_write else read_suffix))
         if policy is None:
             raise refusal(*MISSING, "The resource does not exist.")
         if is_write:
             return self._write_policy(policy, body if service == "storage" else body["policy"])
-        asked = body.get("options", {}).get("requestedPolicyVersion") if parameter == "body" else query.get(parameter)
+        version = body.get("options", {}).get("requestedPolicyVersion") if parameter == "body" else query.get(parameter)
         if parameter != "body" and body:
             raise refusal(*INVALID, "The request body must be empty.")
         if unknown := query.keys() - {parameter}:
             raise refusal(*INVALID, f"Invalid JSON payload received. Unknown name {unknown}")
-        if int(asked or 1) < 3:  # without the conditions
-            return {**policy, "version": 1, "bindings": [
-                {"role": each["role"] + ("_withcond_1234" if "condition" in each else ""), "members": each["members"]}
-                for each in policy["bindings"]
-            ]}  # fmt: skip
-        return {**policy, "version": 3 if any("condition" in each for each in policy["bindings"]) else 1}
+        if int(version or 1) < 3:  # without the conditions
+            return {
+                **policy,
+                "version": 1,
+                "bindings": [
+                    {
+                        "role": binding["role"] + ("_withcond_1234" if "condition" in binding else ""),
+                        "members": binding["members"],
+                    }
+                    for binding in policy["bindings"]
+                ],
+            }
+        return {**policy, "version": 3 if any("condition" in binding for binding in policy["bindings"]) else 1}
 
     def _write_policy(self, policy: dict[str, Any], new: Any) -> object:
         if new.get("etag") != policy["etag"]:
             raise refusal(409, "ABORTED", "There were concurrent policy changes.")
-        for each in new["bindings"]:
-            if not _ROLE.fullmatch(each["role"]):
-                raise refusal(*INVALID, f"Role {each['role']} is not supported for this resource.")
-            if "condition" in each and new.get("version") != 3:
+        for binding in new["bindings"]:
+            if not _ROLE.fullmatch(binding["role"]):
+                raise refusal(*INVALID, f"Role {binding['role']} is not supported for this resource.")
+            if "condition" in binding and new.get("version") != 3:
                 raise refusal(*INVALID, "Conditions need version 3.")
-            for member in each["members"]:
+            for member in binding["members"]:
                 self._check_member(member)
-        policy["bindings"] = [each for each in new["bindings"] if each["members"]]
+        policy["bindings"] = [binding for binding in new["bindings"] if binding["members"]]
         policy["etag"] = f"e{next(self._numbers)}"
         return policy
 
@@ -233,25 +255,30 @@ class Iam:
             headers, body = body
             if headers["If-Match"] != dataset["etag"]:
                 raise refusal(412, "FAILED_PRECONDITION", "Precondition check failed.")
-            for each in body["access"]:
-                if email := each.get("userByEmail", ""):
+            for entry in body["access"]:
+                if email := entry.get("userByEmail", ""):
                     self._check_member(f"serviceAccount:{email}" if "gserviceaccount" in email else email)
-                    each["role"] = _LEGACY.get(each["role"], each["role"])
+                    entry["role"] = _LEGACY.get(entry["role"], entry["role"])
             dataset |= {**body, "etag": f"e{next(self._numbers)}"}
         return dataset
 
     def _mark_deleted(self, email: str, id: str) -> None:
-        """Policies keep the members whose accounts were deleted."""
+        """Mark a deleted account in all policies. Google keeps such members, with the prefix ``deleted:``."""
         old, new = f"serviceAccount:{email}", f"deleted:serviceAccount:{email}?uid={id}"
         for policy in self.policies.values():
-            for each in policy["bindings"]:
-                each["members"] = [new if member == old else member for member in each["members"]]
+            for binding in policy["bindings"]:
+                binding["members"] = [new if member == old else member for member in binding["members"]]
 
     def add_policy(self, resource: str, *bindings: dict[str, Any]) -> dict[str, Any]:
-        made = self.policies[resource] = {"version": 1, "etag": f"e{next(self._numbers)}", "bindings": [*bindings]}
-        return made
+        policy = self.policies[resource] = {"version": 1, "etag": f"e{next(self._numbers)}", "bindings": [*bindings]}
+        return policy
 
     def members(self, resource: str, role: str) -> list[str]:
-        """Who has a role on a resource, without conditions."""
+        """Return the members that have ``role`` on ``resource`` unconditionally."""
         bindings = self.policies[resource]["bindings"]
-        return [who for each in bindings if each["role"] == role and "condition" not in each for who in each["members"]]
+        return [
+            name
+            for binding in bindings
+            if binding["role"] == role and "condition" not in binding
+            for name in binding["members"]
+        ]

@@ -1,8 +1,7 @@
-"""A Kubernetes API server, over TLS. It creates and reviews tokens, shows its keys, and lets pods change their labels.
-``kubernetes_objects`` has its roles and bindings.
+"""A mock Kubernetes API server over TLS. It issues and reviews tokens, publishes its keys, and lets pods change their
+labels. Its roles and bindings are in ``kubernetes_objects``.
 
-Like a real one, it is strict about media types, accepts only tokens for itself, and refuses requests if there are too
-many.
+Like a real one, it is strict about media types, accepts only tokens with its own audience, and can rate-limit requests.
 """
 
 from __future__ import annotations
@@ -39,9 +38,12 @@ _PUBLIC = ("/.well-known/openid-configuration", "/openid/v1/jwks")
 
 
 class Api:
-    """``address``: its URL, ``ca``: what its certificate is trusted by (PEM). ``down``: answer 500 to everything.
-    ``crowded``: how many requests are refused next, because there are too many. ``public_keys``: show the keys to
-    everybody. ``longest``: the most seconds that new tokens are valid. ``asked``: each method and path."""
+    """The state of the mock API server. ``address`` is its URL, and ``ca`` is its CA certificate (PEM).
+
+    Tests control it with these attributes. ``down`` makes every request return 500. ``throttled_requests`` is the
+    number of upcoming requests that return 429. ``public_keys`` allows anonymous access to the signing keys.
+    ``max_token_seconds`` caps the lifetime of new tokens. ``request_log`` records the method and path of each request.
+    """
 
     def __init__(self) -> None:
         self.key = RSA
@@ -49,7 +51,7 @@ class Api:
         self.namespaces: dict[str, dict[str, str]] = {}  # labels
         self.pods: dict[str, dict[str, str]] = {}  # labels by NAMESPACE/NAME
         self.annotations: dict[str, dict[str, str]] = {}  # of service accounts, by NAMESPACE/serviceaccounts/NAME
-        self.reviews: list[dict[str, Any]] = []  # what was asked, and by whom
+        self.reviews: list[dict[str, Any]] = []  # the spec and caller of each TokenReview
         self.objects = Objects(self.namespaces, self.accounts)
         self.asked: list[str] = []
         self.longest = 1 << 32
@@ -66,7 +68,7 @@ class Api:
 
     def token(self, namespace: str, name: str, *, audience: str = AUDIENCE, seconds: int = 600,
               key: Any = None, **claims: Any) -> str:  # fmt: skip
-        """A token of a service account, bound to a pod as they are projected into it."""
+        """Return a projected service account token that is bound to a pod."""
         account = f"system:serviceaccount:{namespace}:{name}"
         uid = self.accounts.setdefault(account, str(uuid.uuid4()))
         now = int(time.time())
@@ -79,7 +81,7 @@ class Api:
         return jwt.encode(payload | claims, key or self.key, "RS256", {"kid": "1"})
 
     def review(self, body: dict[str, Any]) -> dict[str, Any]:
-        """The status of a TokenReview."""
+        """Return the status of a TokenReview."""
         token, audiences = body["spec"]["token"], body["spec"].get("audiences") or [AUDIENCE]
         try:
             claims = jwt.decode(token, self.key.public_key(), ["RS256"], audience=audiences)
@@ -94,21 +96,21 @@ class Api:
         }  # fmt: skip
 
     def new_token(self, caller: str, namespace: str, name: str, spec: dict[str, Any]) -> tuple[int, dict[str, Any]]:
-        """The answer to a TokenRequest."""
-        place = Place("serviceaccounts", namespace, name)
+        """Handle a TokenRequest, and return the status code and the body."""
+        ref = Place("serviceaccounts", namespace, name)
         try:
-            self.objects.check(caller, "create", place, "token")
+            self.objects.check(caller, "create", ref, "token")
             if namespace not in self.namespaces:
                 raise Refused(404, "NotFound", f'namespaces "{namespace}" not found')
-            if place not in self.objects.stored:
+            if ref not in self.objects.stored:
                 raise Refused(404, "NotFound", f'serviceaccounts "{name}" not found')
             if spec["expirationSeconds"] < 600:
                 raise Refused(422, "Invalid", (
                     'TokenRequest.authentication.k8s.io "" is invalid: spec.expirationSeconds: Invalid value:'
                     f" {spec['expirationSeconds']}: may not specify a duration less than 10 minutes"
                 ))  # fmt: skip
-        except Refused as refused:
-            return refused.status, refused.body
+        except Refused as error:
+            return error.status, error.body
         seconds = min(spec["expirationSeconds"], self.longest)
         audiences = spec.get("audiences") or [AUDIENCE]
         token = self.token(namespace, name, seconds=seconds, aud=audiences)
@@ -118,9 +120,9 @@ class Api:
         }  # fmt: skip
 
     def answer(
-        self, method: str, path: str, token: str, body: dict[str, Any], accept: str = _JSON, sent: str = _JSON
+        self, method: str, path: str, token: str, body: dict[str, Any], accept: str = _JSON, content_type: str = _JSON
     ) -> tuple[int, dict[str, Any]]:
-        """The status and the JSON object of an answer. ``accept``, ``sent``: the media types of the client."""
+        """Handle a request, and return the status code and the JSON body."""
         if self.crowded:
             self.crowded -= 1
             return 429, {
@@ -136,10 +138,12 @@ class Api:
         except jwt.PyJWTError:
             if token or not (self.public_keys and path in _PUBLIC):
                 return 401, {"kind": "Status", "message": "Unauthorized"}
-        accepted = {each.partition(";")[0].strip() for each in accept.split(",")}
+        accepted = {media_type.partition(";")[0].strip() for media_type in accept.split(",")}
         if not accepted & {"*/*", _KEYS if path == "/openid/v1/jwks" else _JSON}:
             return 406, {"kind": "Status", "message": "only the following media types are accepted: ..."}
-        if (method == "POST" and sent != _JSON) or (method == "PATCH" and not sent.endswith("-patch+json")):
+        if (method == "POST" and content_type != _JSON) or (
+            method == "PATCH" and not content_type.endswith("-patch+json")
+        ):
             return 415, {"kind": "Status", "message": "the body of the request was in an unknown format"}
         if path == "/.well-known/openid-configuration":
             return 200, {"issuer": self.address, "jwks_uri": f"{self.address}/openid/v1/jwks"}
@@ -150,14 +154,16 @@ class Api:
             self.reviews.append({"by": caller, **body["spec"]})
             return 201, {**body, "status": self.review(body)}
         if path == "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews" and method == "POST":
-            asked = body["spec"]["resourceAttributes"]
-            resource = f"{asked['resource']}/{asked.get('subresource', '')}".rstrip("/")
-            may = self.objects.may(caller, asked["verb"], asked["group"], resource, asked.get("namespace", ""))
-            return 201, {**body, "status": {"allowed": may}}
+            attributes = body["spec"]["resourceAttributes"]
+            resource = f"{attributes['resource']}/{attributes.get('subresource', '')}".rstrip("/")
+            allowed = self.objects.may(
+                caller, attributes["verb"], attributes["group"], resource, attributes.get("namespace", "")
+            )
+            return 201, {**body, "status": {"allowed": allowed}}
         if method == "POST" and (account := _TOKENS.fullmatch(path)):
             return self.new_token(caller, *account.groups(), body["spec"])
-        if found := self.objects.answer(method, path, caller, body):
-            return found
+        if response := self.objects.answer(method, path, caller, body):
+            return response
         name = path.removeprefix("/api/v1/namespaces/")
         if method == "PATCH" and (pod := name.replace("/pods/", "/")) in self.pods:
             self.pods[pod] = {**self.pods[pod], **body["metadata"]["labels"]}
@@ -171,7 +177,7 @@ class Api:
 
 @contextlib.contextmanager
 def kubernetes_api() -> Iterator[Api]:
-    api, one_by_one = Api(), threading.Lock()
+    api, lock = Api(), threading.Lock()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
@@ -179,12 +185,12 @@ def kubernetes_api() -> Iterator[Api]:
         def do_POST(self) -> None:
             body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "{}")
             token = self.headers.get("Authorization", "").removeprefix("Bearer ")
-            accept, sent = self.headers.get("Accept", "*/*"), self.headers.get("Content-Type", "")
-            with one_by_one:
-                status, found = api.answer(self.command, self.path, token, body, accept, sent)
-            content = json.dumps(found).encode()
+            accept, content_type = self.headers.get("Accept", "*/*"), self.headers.get("Content-Type", "")
+            with lock:
+                status, response = api.answer(self.command, self.path, token, body, accept, content_type)
+            content = json.dumps(response).encode()
             self.send_response(status)
-            self.send_header("Content-Type", _KEYS if "keys" in found else _JSON)
+            self.send_header("Content-Type", _KEYS if "keys" in response else _JSON)
             if status == 429:
                 self.send_header("Retry-After", "1")
             self.send_header("Content-Length", str(len(content)))
@@ -216,7 +222,7 @@ def kubernetes_api() -> Iterator[Api]:
 
 
 def certified() -> tuple[ssl.SSLContext, str]:
-    """A context for 127.0.0.1, and its own certificate."""
+    """Return a server TLS context for 127.0.0.1 and its self-signed certificate (PEM)."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "kubernetes")])
     now = datetime.datetime.now(datetime.UTC)

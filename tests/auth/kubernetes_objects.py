@@ -1,7 +1,7 @@
-"""The objects of a Kubernetes API server that the secrets engine works with: service accounts, roles and bindings.
+"""The objects of the mock Kubernetes API server that the secrets engine uses: service accounts, roles and bindings.
 
-Answers, messages and their order are those of Kubernetes 1.34: permissions come before the schema, and that before the
-question whether an object exists.
+Responses and messages match Kubernetes 1.34, and so does the order of checks: first permissions, then the schema, then
+whether the object exists.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ Rule = dict[str, list[str]]
 
 
 class Refused(Exception):
-    """``status``: that of the answer."""
+    """An error response of the API server, with the HTTP ``status`` and a Status object as ``body``."""
 
     def __init__(self, status: int, reason: str, message: str, **details: Any) -> None:
         super().__init__(message)
@@ -48,7 +48,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True)
 class Place:
-    """A list of objects, or one of them."""
+    """Identifies an object or, without a name, a collection."""
 
     resource: str
     namespace: str = ""
@@ -64,27 +64,31 @@ class Place:
 
 
 class Objects:
-    """``namespaces``: the labels of each. ``accounts``: the ids of service accounts, by the name of their user."""
+    """The object store, with RBAC checks.
+
+    ``namespaces`` maps each namespace to its labels. ``accounts`` maps the user name of each service account to its
+    UID.
+    """
 
     def __init__(self, namespaces: dict[str, dict[str, str]], accounts: dict[str, str]) -> None:
         self._namespaces, self._accounts = namespaces, accounts
         self.stored: dict[Place, Object] = {}
 
     def add(self, resource: str, namespace: str, name: str, **contents: Any) -> Object:
-        """Store an object without any question."""
+        """Store an object without validation or permission checks, and return it."""
         uid = str(uuid.uuid4())
         metadata = {"uid": uid, **contents.pop("metadata", {}), "name": name}
         if namespace:
             metadata["namespace"] = namespace
         version = "v1" if resource == "serviceaccounts" else f"{RBAC}/v1"
-        made = {"apiVersion": version, "kind": _KINDS[resource], "metadata": metadata, **contents}
-        self.stored[Place(resource, namespace, name)] = made
+        obj = {"apiVersion": version, "kind": _KINDS[resource], "metadata": metadata, **contents}
+        self.stored[Place(resource, namespace, name)] = obj
         if resource == "serviceaccounts":
             self._accounts[f"system:serviceaccount:{namespace}:{name}"] = uid
-        return made
+        return obj
 
     def allow(self, user: str, *rules: Rule) -> None:
-        """Give a service account rights in the whole cluster."""
+        """Grant a service account cluster-wide permissions."""
         _, _, namespace, account = user.split(":")
         name = f"rights-of-{account}"
         self.add("clusterroles", "", name, rules=list(rules))
@@ -93,138 +97,142 @@ class Objects:
         self.add("clusterrolebindings", "", name, roleRef=role, subjects=[subject])
 
     def names(self, resource: str) -> list[str]:
-        return [place.name for place in self.stored if place.resource == resource]
+        return [ref.name for ref in self.stored if ref.resource == resource]
 
     def collect(self) -> None:
         """Delete the objects whose owners are all gone, as the garbage collector does after a while."""
         while True:
-            uids = {each["metadata"]["uid"] for each in self.stored.values()}
-            gone = [
-                place for place, each in self.stored.items()
-                if (owners := each["metadata"].get("ownerReferences")) and not {o["uid"] for o in owners} & uids
+            uids = {obj["metadata"]["uid"] for obj in self.stored.values()}
+            orphans = [
+                ref for ref, obj in self.stored.items()
+                if (owners := obj["metadata"].get("ownerReferences")) and not {o["uid"] for o in owners} & uids
             ]  # fmt: skip
-            if not gone:
+            if not orphans:
                 return
-            for place in gone:
-                self._delete(place)
+            for ref in orphans:
+                self._delete(ref)
 
     def answer(self, method: str, url: str, user: str, body: Object) -> tuple[int, Object] | None:
-        """The answer to a request of ``user``. None if it is about something else."""
+        """Handle a request from ``user``. Return None if it is not for one of these objects."""
         parts = urlsplit(url)
-        found = _PATH.fullmatch(parts.path)
-        if found is None or method not in ("POST", "DELETE"):
+        match = _PATH.fullmatch(parts.path)
+        if match is None or method not in ("POST", "DELETE"):
             return None
-        place = Place(**{name: unquote(text or "") for name, text in found.groupdict().items()})
+        ref = Place(**{name: unquote(text or "") for name, text in match.groupdict().items()})
         try:
             if method == "DELETE":
-                self.check(user, "delete", place)
-                if place not in self.stored:
-                    raise _missing(place, place.name)
-                return 200, self._delete(place)
-            return 201, self._create(user, place, body, dry_run=parse_qs(parts.query).get("dryRun") == ["All"])
-        except Refused as refused:
-            return refused.status, refused.body
+                self.check(user, "delete", ref)
+                if ref not in self.stored:
+                    raise _missing(ref, ref.name)
+                return 200, self._delete(ref)
+            return 201, self._create(user, ref, body, dry_run=parse_qs(parts.query).get("dryRun") == ["All"])
+        except Refused as error:
+            return error.status, error.body
 
-    def _delete(self, place: Place) -> Object:
-        if place.resource == "serviceaccounts":
-            self._accounts.pop(f"system:serviceaccount:{place.namespace}:{place.name}", None)
-        return self.stored.pop(place)
+    def _delete(self, ref: Place) -> Object:
+        if ref.resource == "serviceaccounts":
+            self._accounts.pop(f"system:serviceaccount:{ref.namespace}:{ref.name}", None)
+        return self.stored.pop(ref)
 
-    def _create(self, user: str, place: Place, body: Object, *, dry_run: bool) -> Object:
-        self.check(user, "create", place)
-        if place.namespace and place.namespace not in self._namespaces:
-            raise Refused(404, "NotFound", f'namespaces "{place.namespace}" not found')
-        if wrong := problems(_without_nulls(body), versions()[-1]):
-            raise Refused(400, "BadRequest", f"strict decoding error: {'; '.join(wrong)}")
-        if body["kind"] != _KINDS[place.resource]:
-            raise Refused(400, "BadRequest", f"{body['kind']} does not match the expected {_KINDS[place.resource]}")
+    def _create(self, user: str, collection: Place, body: Object, *, dry_run: bool) -> Object:
+        self.check(user, "create", collection)
+        if collection.namespace and collection.namespace not in self._namespaces:
+            raise Refused(404, "NotFound", f'namespaces "{collection.namespace}" not found')
+        if schema_errors := problems(_without_nulls(body), versions()[-1]):
+            raise Refused(400, "BadRequest", f"strict decoding error: {'; '.join(schema_errors)}")
+        if body["kind"] != _KINDS[collection.resource]:
+            raise Refused(
+                400, "BadRequest", f"{body['kind']} does not match the expected {_KINDS[collection.resource]}"
+            )
         name = body["metadata"]["name"]
-        made = Place(place.resource, place.namespace, name)
-        self._check_escalation(user, made, body)
-        if causes := list(_mistakes(made, body)):
+        ref = Place(collection.resource, collection.namespace, name)
+        self._check_escalation(user, ref, body)
+        if causes := list(_mistakes(ref, body)):
             listed = causes[0] if len(causes) == 1 else f"[{', '.join(causes)}]"
-            kind = f"{body['kind']}.{made.group}".rstrip(".")
+            kind = f"{body['kind']}.{ref.group}".rstrip(".")
             raise Refused(422, "Invalid", f'{kind} "{name}" is invalid: {listed}', name=name, causes=causes)
-        if made in self.stored:
-            raise Refused(409, "AlreadyExists", f'{made.full} "{name}" already exists', name=name)
+        if ref in self.stored:
+            raise Refused(409, "AlreadyExists", f'{ref.full} "{name}" already exists', name=name)
         if dry_run:
             return {**body, "metadata": {**body["metadata"], "uid": str(uuid.uuid4())}}
         contents = {key: value for key, value in body.items() if key not in ("kind", "apiVersion")}
-        return copy.deepcopy(self.add(made.resource, made.namespace, name, **contents))
+        return copy.deepcopy(self.add(ref.resource, ref.namespace, name, **contents))
 
     # RBAC
 
-    def check(self, user: str, verb: str, place: Place, subresource: str = "") -> None:
-        """Raise Refused unless the user may do this."""
-        resource = f"{place.resource}/{subresource}" if subresource else place.resource
-        if not self.may(user, verb, place.group, resource, place.namespace):
-            named = f' "{place.name}"' if place.name else ""
-            where = f'in the namespace "{place.namespace}"' if place.namespace else "at the cluster scope"
+    def check(self, user: str, verb: str, ref: Place, subresource: str = "") -> None:
+        """Raise ApiError unless ``user`` may perform ``verb`` on the object."""
+        resource = f"{ref.resource}/{subresource}" if subresource else ref.resource
+        if not self.may(user, verb, ref.group, resource, ref.namespace):
+            named = f' "{ref.name}"' if ref.name else ""
+            where = f'in the namespace "{ref.namespace}"' if ref.namespace else "at the cluster scope"
             raise Refused(403, "Forbidden", (
-                f'{place.full}{named} is forbidden: User "{user}" cannot {verb} resource "{resource}" in API group'
-                f' "{place.group}" {where}'
+                f'{ref.full}{named} is forbidden: User "{user}" cannot {verb} resource "{resource}" in API group'
+                f' "{ref.group}" {where}'
             ))  # fmt: skip
 
     def may(self, user: str, verb: str, group: str, resource: str, namespace: str) -> bool:
-        wanted = {"verbs": [verb], "apiGroups": [group], "resources": [resource]}
-        return _covered(wanted, list(self._rules(user, namespace)))
+        required = {"verbs": [verb], "apiGroups": [group], "resources": [resource]}
+        return _covered(required, list(self._rules(user, namespace)))
 
     def _rules(self, user: str, namespace: str) -> Iterator[Rule]:
-        for place, each in self.stored.items():
-            bound = place.resource == "clusterrolebindings" or (
-                place.resource == "rolebindings" and place.namespace == namespace
+        for ref, obj in self.stored.items():
+            bound = ref.resource == "clusterrolebindings" or (
+                ref.resource == "rolebindings" and ref.namespace == namespace
             )
-            subjects = [f"system:serviceaccount:{s['namespace']}:{s['name']}" for s in each.get("subjects", [])]
+            subjects = [f"system:serviceaccount:{s['namespace']}:{s['name']}" for s in obj.get("subjects", [])]
             if bound and user in subjects:
-                yield from self._bound_rules(place, each) or ()
+                yield from self._bound_rules(ref, obj) or ()
 
     def _bound_rules(self, binding: Place, body: Object) -> list[Rule] | None:
-        """The rules of the role that a binding names."""
+        """Return the rules of the role that a binding refers to, or None if the role does not exist."""
         role = body["roleRef"]
         namespace = binding.namespace if role["kind"] == "Role" else ""
-        found = self.stored.get(Place(f"{role['kind'].lower()}s", namespace, role["name"]))
-        return None if found is None else found["rules"]
+        stored_role = self.stored.get(Place(f"{role['kind'].lower()}s", namespace, role["name"]))
+        return None if stored_role is None else stored_role["rules"]
 
-    def _check_escalation(self, user: str, place: Place, body: Object) -> None:
-        """Nobody can give rights that they do not have, unless they may ``escalate`` or ``bind``."""
-        if place.resource == "serviceaccounts":
+    def _check_escalation(self, user: str, ref: Place, body: Object) -> None:
+        """Prevent users from granting permissions that they do not have, unless they may ``escalate`` or ``bind``."""
+        if ref.resource == "serviceaccounts":
             return
-        verb, resource, given = "escalate", place.resource, body.get("rules")
+        verb, resource, granted = "escalate", ref.resource, body.get("rules")
         if "roleRef" in body:
             verb, resource = "bind", f"{body['roleRef']['kind'].lower()}s"
-            given = self._bound_rules(place, body)
-        if self.may(user, verb, RBAC, resource, place.namespace):
+            granted = self._bound_rules(ref, body)
+        if self.may(user, verb, RBAC, resource, ref.namespace):
             return
-        if given is None and "roleRef" in body:
-            raise _missing(place, body["roleRef"]["name"])
-        own = list(self._rules(user, place.namespace))
-        if lacking := [rule for rule in given or () if not _covered(rule, own)]:
+        if granted is None and "roleRef" in body:
+            raise _missing(ref, body["roleRef"]["name"])
+        user_rules = list(self._rules(user, ref.namespace))
+        if lacking := [rule for rule in granted or () if not _covered(rule, user_rules)]:
             raise Refused(403, "Forbidden", (
-                f'{place.full} "{place.name}" is forbidden: user "{user}" (groups=["system:serviceaccounts"]) is'
+                f'{ref.full} "{ref.name}" is forbidden: user "{user}" (groups=["system:serviceaccounts"]) is'
                 f" attempting to grant RBAC permissions not currently held:\n{json.dumps(lacking)}"
             ))  # fmt: skip
 
 
-def _missing(place: Place, name: str) -> Refused:
-    return Refused(404, "NotFound", f'{place.full} "{name}" not found', name=name, kind=place.resource)
+def _missing(ref: Place, name: str) -> Refused:
+    return Refused(404, "NotFound", f'{ref.full} "{name}" not found', name=name, kind=ref.resource)
 
 
-def _covered(wanted: Rule, own: Sequence[Rule]) -> bool:
-    """Whether one of the rules allows each part of a wanted one."""
-    keys = ("nonResourceURLs",) if wanted.get("nonResourceURLs") else ("apiGroups", "resources")
-    parts = itertools.product(*(wanted.get(key) or [""] for key in ("verbs", *keys)))
+def _covered(required: Rule, rules: Sequence[Rule]) -> bool:
+    """Return whether ``rules`` allow everything that the rule ``required`` allows."""
+    keys = ("nonResourceURLs",) if required.get("nonResourceURLs") else ("apiGroups", "resources")
+    parts = itertools.product(*(required.get(key) or [""] for key in ("verbs", *keys)))
     return all(
         any(all({value, "*"} & set(rule.get(key, ())) for key, value in zip(("verbs", *keys), part, strict=True))
-            for rule in own)
+            for rule in rules)
         for part in parts
     )  # fmt: skip
 
 
-def _mistakes(place: Place, body: Object) -> Iterable[str]:
-    """What the schema allows, but Kubernetes does not."""
+def _mistakes(ref: Place, body: Object) -> Iterable[str]:
+    """Yield the errors that Kubernetes reports for an object that passes schema validation."""
     metadata = body["metadata"]
-    accounts = {f"subjects[{number}].name": each["name"] for number, each in enumerate(body.get("subjects") or ())}
-    if place.resource == "serviceaccounts":
+    accounts = {
+        f"subjects[{number}].name": subject["name"] for number, subject in enumerate(body.get("subjects") or ())
+    }
+    if ref.resource == "serviceaccounts":
         accounts["metadata.name"] = metadata["name"]
     for where, name in accounts.items():
         if not _ACCOUNT_NAME.fullmatch(name):
@@ -233,24 +241,24 @@ def _mistakes(place: Place, body: Object) -> Iterable[str]:
                 " alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character"
             )
     for reference in metadata.get("ownerReferences") or ():
-        if reference["kind"] in ("Role", "RoleBinding") and not place.namespace:
+        if reference["kind"] in ("Role", "RoleBinding") and not ref.namespace:
             yield "metadata.ownerReferences: cluster-scoped objects cannot have a namespaced owner"
     for number, rule in enumerate(body.get("rules") or ()):
         if not rule.get("verbs"):
             yield f"rules[{number}].verbs: Required value: verbs must contain at least one value"
         if rule.get("nonResourceURLs"):
-            if place.namespace:
+            if ref.namespace:
                 yield f"rules[{number}].nonResourceURLs: namespaced rules cannot apply to non-resource URLs"
             continue
-        for key, what in (("apiGroups", "api group"), ("resources", "resource")):
+        for key, noun in (("apiGroups", "api group"), ("resources", "resource")):
             if not rule.get(key):
-                yield f"rules[{number}].{key}: Required value: resource rules must supply at least one {what}"
-    if place.resource == "clusterrolebindings" and body["roleRef"]["kind"] != "ClusterRole":
+                yield f"rules[{number}].{key}: Required value: resource rules must supply at least one {noun}"
+    if ref.resource == "clusterrolebindings" and body["roleRef"]["kind"] != "ClusterRole":
         yield 'roleRef.kind: Unsupported value: "Role": supported values: "ClusterRole"'
 
 
 def _without_nulls(value: Any) -> Any:
-    """Clients in Go send null for times that are not set."""
+    """Remove null fields recursively. Go clients send null for unset timestamps."""
     if isinstance(value, dict):
-        return {key: _without_nulls(each) for key, each in value.items() if each is not None}
-    return [_without_nulls(each) for each in value] if isinstance(value, list) else value
+        return {key: _without_nulls(item) for key, item in value.items() if item is not None}
+    return [_without_nulls(item) for item in value] if isinstance(value, list) else value

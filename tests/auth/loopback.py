@@ -1,4 +1,4 @@
-"""For tests of what talks to a cloud: nothing outside this machine can be reached, not even by mistake."""
+"""Restricts the network to loopback, so that tests of cloud clients cannot reach another machine by mistake."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ def _check(host: object) -> None:
 
 @contextlib.contextmanager
 def only_loopback(**environment: str) -> Iterator[None]:
-    """Fail look-ups of other hosts and connections to them before anything is sent. ``environment``: set meanwhile."""
+    """Make DNS lookups of other hosts and connections to them fail before anything is sent.
+
+    ``environment`` holds environment variables to set for the duration of the block.
+    """
     lookup, connect, connect_ex = socket.getaddrinfo, socket.socket.connect, socket.socket.connect_ex
 
     def checked_lookup(host: Any, *more: Any, **options: Any) -> Any:

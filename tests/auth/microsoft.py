@@ -1,4 +1,4 @@
-"""Microsoft's identity platform, Microsoft Graph and Azure's Resource Manager, on one address of this machine."""
+"""A mock of the Microsoft identity platform, Microsoft Graph and Azure Resource Manager, on one loopback address."""
 
 from __future__ import annotations
 
@@ -23,10 +23,13 @@ ISSUER_2 = f"https://login.microsoftonline.com/{TENANT}/v2.0"
 
 
 class Azure:
-    """``resources``: what the Resource Manager answers, by path in lower case. ``directory``: what Microsoft Graph
-    shows, with the application CLIENT that may ask. ``busy``: how many requests are refused because there are too many.
-    ``meddle``: called before and after each request that changes something, with its method and path; may raise a
-    Refusal."""
+    """A mock of Azure.
+
+    ``resources`` holds the Resource Manager responses by lowercase path. ``directory`` holds the Microsoft Graph
+    objects, including the server's application CLIENT. ``busy`` is the number of upcoming requests that return 429.
+    ``meddle`` is a hook that is called with the method and path before and after each write request; it may raise
+    Refusal.
+    """
 
     def __init__(self) -> None:
         self.address = ""
@@ -36,35 +39,35 @@ class Azure:
         self.resources: dict[str, dict[str, Any]] = {}
         self.busy = 0
         self.meddle: Callable[[str], None] = lambda _: None
-        self.asked_machine: dict[str, list[str]] = {}  # the last request for a token of the server's machine
+        self.asked_machine: dict[str, list[str]] = {}  # query of the last managed identity token request
 
     @property
     def secrets(self) -> list[str]:
-        """The names of the secrets of the application that may ask."""
-        return [each["displayName"] for each in self.application_of_server["passwordCredentials"]]
+        """The names of the secrets of the server's application."""
+        return [credential["displayName"] for credential in self.application_of_server["passwordCredentials"]]
 
     def token(self, principal: str = "oid-1", *, key: Any = None, **claims: Any) -> str:
-        """An access token of a managed identity."""
+        """Return an access token of a managed identity."""
         now = int(time.time())
         payload = {"aud": RESOURCE, "iss": ISSUER, "iat": now, "nbf": now, "exp": now + 3600, "oid": principal,
                    "sub": principal, "tid": TENANT}  # fmt: skip
         return jwt.encode(payload | claims, key or RSA, "RS256", {"kid": "1"})
 
     def add(self, path: str, *principals: str, **more: Any) -> None:
-        """Add a resource with a system-assigned identity, and others that users have assigned."""
+        """Add a resource. The first principal is its system-assigned identity, and the others are user-assigned."""
         first, *users = principals
         identity = {
             "principalId": first,
-            "userAssignedIdentities": {f"/u/{each}": {"principalId": each} for each in users},
+            "userAssignedIdentities": {f"/u/{principal}": {"principalId": principal} for principal in users},
         }
         self.resources[path.lower()] = {"location": "westeurope", "identity": identity, **more}
 
-    def identities(self, group: str, *known: tuple[str, str]) -> None:
-        """Add managed identities, each with its object id and client id. A page has one."""
+    def identities(self, group: str, *id_pairs: tuple[str, str]) -> None:
+        """Add managed identities, given as (object ID, client ID) pairs. Each page lists one."""
         path = f"/subscriptions/sub-1/resourcegroups/{group}/providers/microsoft.managedidentity/userassignedidentities"
-        for number, (principal, client) in enumerate(known):
+        for number, (principal, client) in enumerate(id_pairs):
             page = {"value": [{"properties": {"principalId": principal, "clientId": client}}]}
-            if number < len(known) - 1:
+            if number < len(id_pairs) - 1:
                 page["nextLink"] = f"{self.address}{path}?api-version=2023-01-31&$skiptoken={number + 1}"
             self.resources[f"{path}{number or ''}"] = page
 
@@ -78,13 +81,13 @@ class Azure:
                 "token_type": "Bearer"}  # fmt: skip
 
     def _ask(self, request: Any, path: str, query: dict[str, str], body: bytes) -> object:
-        """Microsoft Graph, and the part of the Resource Manager that is about roles."""
+        """Route a request to Microsoft Graph or to the role APIs of Resource Manager."""
         if body and request.headers["Content-Type"] != "application/json":
             raise error(415, "UnsupportedMediaType")
-        given = json.loads(body) if body else None
+        payload = json.loads(body) if body else None
         if path.startswith("/v1.0/"):
-            return self.directory.answer(request.command, path.removeprefix("/v1.0"), query, given)
-        return self.authorization.answer(request.command, path, query, given)
+            return self.directory.answer(request.command, path.removeprefix("/v1.0"), query, payload)
+        return self.authorization.answer(request.command, path, query, payload)
 
     def answer(self, request: Any, body: bytes) -> object:
         path, query = urlsplit(request.path).path, parse_qs(urlsplit(request.path).query)
@@ -103,25 +106,25 @@ class Azure:
         if request.headers["Authorization"] != f"Bearer for {self.address}/.default":
             raise error(401, "InvalidAuthenticationToken")
         if path.startswith("/v1.0/") or "/providers/microsoft.authorization/" in path.lower():
-            asked = {name: values[0] for name, values in query.items()}
+            params = {name: values[0] for name, values in query.items()}
             if request.command == "GET":
-                return self._ask(request, path, asked, body)
+                return self._ask(request, path, params, body)
             self.meddle(f"before {request.command} {path}")
             try:
-                return self._ask(request, path, asked, body)
+                return self._ask(request, path, params, body)
             finally:
                 self.meddle(f"after {request.command} {path}")
         if "api-version" not in query:
             raise error(400, "MissingApiVersionParameter")
-        found = self.resources.get(path.lower() + "".join(query.get("$skiptoken", ())))
-        if found is None:
+        resource = self.resources.get(path.lower() + "".join(query.get("$skiptoken", ())))
+        if resource is None:
             raise error(404, "ResourceNotFound")
-        return found
+        return resource
 
 
 @contextlib.contextmanager
 def azure() -> Iterator[Azure]:
-    made = Azure()
-    with serving(made.answer) as place:
-        made.address = made.directory.address = made.authorization.address = f"http://{place}"
-        yield made
+    cloud = Azure()
+    with serving(cloud.answer) as address:
+        cloud.address = cloud.directory.address = cloud.authorization.address = f"http://{address}"
+        yield cloud

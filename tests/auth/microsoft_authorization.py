@@ -18,7 +18,7 @@ _SCOPE = re.compile(rf"(/subscriptions/{SUBSCRIPTION}(/resourcegroups/[\w.()-]{{
 
 
 class Authorization:
-    """``roles``: names of role definitions by their GUIDs. ``assignments``: by their ids in lower case."""
+    """Mock role APIs. ``roles`` maps GUIDs to role names, and ``assignments`` is keyed by lowercase assignment ID."""
 
     def __init__(self, directory: Directory) -> None:
         self.address = ""
@@ -30,12 +30,16 @@ class Authorization:
 
     def add_role(self, name: str) -> str:
         """Add a role, and return its id."""
-        self.roles[made := str(uuid.uuid4())] = name
-        return self._id(made)
+        self.roles[role_guid := str(uuid.uuid4())] = name
+        return self._id(role_guid)
 
     def of(self, principal: str) -> set[tuple[str, str]]:
-        """The roles of a service principal, each with its scope."""
-        return {(each["role"], each["scope"]) for each in self.assignments.values() if each["principal"] == principal}
+        """Return the (role, scope) pairs that are assigned to a service principal."""
+        return {
+            (assignment["role"], assignment["scope"])
+            for assignment in self.assignments.values()
+            if assignment["principal"] == principal
+        }
 
     def answer(self, method: str, path: str, query: Mapping[str, str], body: Mapping[str, Any] | None) -> object:
         if query.get("api-version") != "2022-04-01":
@@ -50,8 +54,8 @@ class Authorization:
         if kind == "roleassignments" and method == "PUT":
             raise Refusal(201, self._assign(path, scope, name, (body or {}).get("properties", {})))
         if kind == "roleassignments" and method == "DELETE":
-            found = self.assignments.pop(path.lower(), None)
-            raise Refusal(204, b"") if found is None else Refusal(200, {"id": path})
+            assignment = self.assignments.pop(path.lower(), None)
+            raise Refusal(204, b"") if assignment is None else Refusal(200, {"id": path})
         raise error(405, "HttpMethodNotAllowed")
 
     def _id(self, name: str) -> str:
@@ -63,36 +67,38 @@ class Authorization:
         return {"id": self._id(name), "name": name, "properties": {"roleName": self.roles[name]}}
 
     def _definitions(self, path: str, query: Mapping[str, str]) -> object:
-        """A page has one role, and the first has none."""
-        found = re.fullmatch(r"roleName eq '((?:[^']|'')*)'", query.get("$filter", ""))
-        if found is None:
+        """Return one page of the matching role definitions. The first page is empty, and each later one has one
+        role.
+        """
+        match = re.fullmatch(r"roleName eq '((?:[^']|'')*)'", query.get("$filter", ""))
+        if match is None:
             raise error(400, "UnsupportedQuery", "The filter is not supported.")
-        wanted = found[1].replace("''", "'").lower()
-        names = [id for id, name in self.roles.items() if name.lower() == wanted]
-        place = int(query.get("$skiptoken", "-1"))
+        role_name = match[1].replace("''", "'").lower()
+        names = [id for id, name in self.roles.items() if name.lower() == role_name]
+        offset = int(query.get("$skiptoken", "-1"))
         page: dict[str, Any] = {
-            "value": [self._definition(id) for id in names[place : place + 1]] if place >= 0 else []
+            "value": [self._definition(id) for id in names[offset : offset + 1]] if offset >= 0 else []
         }
-        if place + 1 < len(names):
-            asked = f"api-version=2022-04-01&$filter={quote(query['$filter'])}&$skiptoken={place + 1}"
-            page["nextLink"] = f"{self.address}{quote(path)}?{asked}"
+        if offset + 1 < len(names):
+            next_query = f"api-version=2022-04-01&$filter={quote(query['$filter'])}&$skiptoken={offset + 1}"
+            page["nextLink"] = f"{self.address}{quote(path)}?{next_query}"
         return page
 
-    def _assign(self, path: str, scope: str, name: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    def _assign(self, path: str, scope: str, name: str, properties: Mapping[str, Any]) -> dict[str, Any]:
         if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", name):
             raise error(
                 400, "InvalidRoleAssignmentId", f"The role assignment ID '{name}' is not valid. It must be a GUID."
             )
-        role = str(given.get("roleDefinitionId")).rpartition("/")[2]
-        if self._definition(role)["id"] != given.get("roleDefinitionId"):
+        role = str(properties.get("roleDefinitionId")).rpartition("/")[2]
+        if self._definition(role)["id"] != properties.get("roleDefinitionId"):
             raise error(400, "InvalidRoleDefinitionId")
-        principal = str(given.get("principalId"))
+        principal = str(properties.get("principalId"))
         if principal not in self._directory.principals or not self._directory.knows(principal):
             raise error(400, "PrincipalNotFound", f"Principal {principal} does not exist in the directory.")
-        if given.get("principalType") != "ServicePrincipal":
+        if properties.get("principalType") != "ServicePrincipal":
             raise error(400, "UnmatchedPrincipalType")
-        made = {"role": self.roles[role], "scope": scope, "principal": principal}
-        if made in self.assignments.values() or path.lower() in self.assignments:
+        assignment = {"role": self.roles[role], "scope": scope, "principal": principal}
+        if assignment in self.assignments.values() or path.lower() in self.assignments:
             raise error(409, "RoleAssignmentExists", "The role assignment already exists.")
-        self.assignments[path.lower()] = made
-        return {"id": path, "name": name, "properties": dict(given)}
+        self.assignments[path.lower()] = assignment
+        return {"id": path, "name": name, "properties": dict(properties)}

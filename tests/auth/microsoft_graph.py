@@ -1,6 +1,6 @@
-"""Microsoft Graph, for applications, service principals and groups (learn.microsoft.com/graph/api/overview).
+"""A mock of Microsoft Graph: applications, service principals and groups (learn.microsoft.com/graph/api/overview).
 
-It is as strict as the real one. Each new object is unknown for the next ``delay`` requests that refer to it.
+It validates as strictly as the real API. Each new object is invisible to the next ``delay`` requests that refer to it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _NOT_LOCAL = (
 
 
 def error(status: int, code: str, message: str = "") -> Refusal:
-    """An error of Microsoft's APIs. ``Retry-After`` only saves time for tests."""
+    """Return an error response in Microsoft's format. ``Retry-After: 0`` only makes the tests faster."""
     return Refusal(status, {"error": {"code": code, "message": message}}, {"Retry-After": "0"})
 
 
@@ -46,8 +46,11 @@ def guid(text: Any) -> str:
 
 
 class Directory:
-    """``applications``, ``principals`` and ``groups`` by their object ids, and what was ``deleted``, but not for ever.
-    ``texts``: secrets by their key ids."""
+    """A mock Entra ID directory.
+
+    ``applications``, ``principals``, ``groups`` and the soft-deleted objects in ``deleted`` are keyed by object ID.
+    ``texts`` holds the secret values by key ID.
+    """
 
     def __init__(self) -> None:
         self.address = ""
@@ -61,54 +64,62 @@ class Directory:
         self._unknown: dict[str, int] = {}
 
     def add_application(self, name: str, client_id: str = "", *texts: str) -> dict[str, Any]:
-        """Add an application with a service principal, as an administrator does. ``texts``: its secrets."""
-        made = self._new({"appId": client_id or str(uuid.uuid4()), "displayName": name, "passwordCredentials": []})
-        self.applications[made["id"]] = made
-        principal = self._new({"appId": made["appId"], "displayName": name})
+        """Add an application with a service principal, as an administrator would. ``texts`` are its secrets."""
+        application = self._new(
+            {"appId": client_id or str(uuid.uuid4()), "displayName": name, "passwordCredentials": []}
+        )
+        self.applications[application["id"]] = application
+        principal = self._new({"appId": application["appId"], "displayName": name})
         self.principals[principal["id"]] = principal
         for text in texts:
-            self.add_secret(made, {"displayName": text}, text)
+            self.add_secret(application, {"displayName": text}, text)
         self._unknown.clear()
-        return made
+        return application
 
     def add_group(self, name: str) -> dict[str, Any]:
-        made = self._new({"displayName": name, "members": set()})
-        self.groups[made["id"]] = made
+        group = self._new({"displayName": name, "members": set()})
+        self.groups[group["id"]] = group
         self._unknown.clear()
-        return made
+        return group
 
     def named(self, prefix: str = "vault-") -> list[str]:
-        """The applications whose names begin so."""
-        return [each["displayName"] for each in self.applications.values() if each["displayName"].startswith(prefix)]
+        """Return the names of the applications that start with ``prefix``."""
+        return [
+            application["displayName"]
+            for application in self.applications.values()
+            if application["displayName"].startswith(prefix)
+        ]
 
     def keys_of(self, client_id: str) -> list[str]:
-        """The ids of the secrets of an application."""
-        (found,) = (each for each in self.applications.values() if each["appId"] == client_id)
-        return [each["keyId"] for each in found["passwordCredentials"]]
+        """Return the key IDs of an application's secrets."""
+        (application,) = (candidate for candidate in self.applications.values() if candidate["appId"] == client_id)
+        return [credential["keyId"] for credential in application["passwordCredentials"]]
 
     def accepts(self, client_id: str, text: str) -> str:
-        """The code of the error if somebody logs in with this secret; empty if it works."""
-        found = next((each for each in self.applications.values() if each["appId"] == client_id), None)
-        if found is None or not any(each["appId"] == client_id for each in self.principals.values()):
+        """Return the error for a login with this secret, or an empty string if the login succeeds."""
+        application = next(
+            (candidate for candidate in self.applications.values() if candidate["appId"] == client_id), None
+        )
+        if application is None or not any(principal["appId"] == client_id for principal in self.principals.values()):
             return "AADSTS700016: Application not found in the directory."
-        for each in found["passwordCredentials"]:
-            starts, ends = (parse_rfc3339(each[name]) for name in ("startDateTime", "endDateTime"))
-            if self.texts[each["keyId"]] == text and starts <= self.now() + 1 and self.knows(each["keyId"]):
+        for credential in application["passwordCredentials"]:
+            starts, ends = (parse_rfc3339(credential[name]) for name in ("startDateTime", "endDateTime"))
+            if self.texts[credential["keyId"]] == text and starts <= self.now() + 1 and self.knows(credential["keyId"]):
                 return "" if self.now() < ends else "AADSTS7000222: The provided client secret keys are expired."
         return "AADSTS7000215: Invalid client secret provided."
 
-    def forget(self, id: str, questions: int) -> None:
-        """For this many questions, a copy of the directory answers that does not know the object yet."""
-        self._unknown[id] = questions
+    def forget(self, id: str, lookups: int) -> None:
+        """Make an object invisible to the next ``lookups`` lookups, to simulate replication lag."""
+        self._unknown[id] = lookups
 
     def knows(self, id: str) -> bool:
-        """Whether this copy of the directory knows a new object already. Each question brings that nearer."""
-        left = self._unknown.get(id, 0)
-        self._unknown[id] = max(left - 1, 0)
-        return not left
+        """Return whether a new object has been replicated yet. Each call counts as one lookup."""
+        remaining = self._unknown.get(id, 0)
+        self._unknown[id] = max(remaining - 1, 0)
+        return not remaining
 
     def answer(self, method: str, path: str, query: Mapping[str, str], body: Mapping[str, Any] | None) -> object:
-        """``path``: after the version of the API."""
+        """Handle a request. ``path`` excludes the API version prefix."""
         kind, *rest = (unquote(part) for part in path.strip("/").split("/"))
         if kind == "directory" and len(rest) == 2 and rest[0] == "deletedItems" and method == "DELETE":
             self._find(self.deleted, rest[1])
@@ -124,11 +135,13 @@ class Directory:
             case "GET", [id]:
                 return _shown(self._find(table, id))
             case "DELETE", [id] if kind != "groups":
-                found = self._find(table, id)
+                obj = self._find(table, id)
                 self._delete(table, id)
                 if kind == "applications":
-                    for each in [key for key, one in self.principals.items() if one["appId"] == found["appId"]]:
-                        self._delete(self.principals, each)
+                    for principal_id in [
+                        key for key, principal in self.principals.items() if principal["appId"] == obj["appId"]
+                    ]:
+                        self._delete(self.principals, principal_id)
                 raise Refusal(204, b"")
             case "POST", [] if kind == "applications":
                 raise Refusal(201, _shown(self._create_application(body or {})))
@@ -164,17 +177,17 @@ class Directory:
         self._unknown[id] = self.delay
 
     def _listed(self, kind: str, table: Mapping[str, dict[str, Any]], query: Mapping[str, str]) -> object:
-        """A page has one object."""
-        found = re.fullmatch(r"(appId|displayName) eq '((?:[^']|'')*)'", query.get("$filter", ""))
-        if found is None:
+        """Return one page of the objects that match the filter. Each page has one object."""
+        match = re.fullmatch(r"(appId|displayName) eq '((?:[^']|'')*)'", query.get("$filter", ""))
+        if match is None:
             raise bad("Invalid filter clause.")
-        value = found[2].replace("''", "'").lower()
-        matches = [each for id, each in table.items() if each[found[1]].lower() == value and self.knows(id)]
-        place = int(query.get("$skiptoken", "0"))
-        page: dict[str, Any] = {"value": [_shown(each) for each in matches[place : place + 1]]}
-        if place + 1 < len(matches):
+        value = match[2].replace("''", "'").lower()
+        matches = [obj for id, obj in table.items() if obj[match[1]].lower() == value and self.knows(id)]
+        offset = int(query.get("$skiptoken", "0"))
+        page: dict[str, Any] = {"value": [_shown(obj) for obj in matches[offset : offset + 1]]}
+        if offset + 1 < len(matches):
             page["@odata.nextLink"] = (
-                f"{self.address}/v1.0/{kind}?$filter={query['$filter'].replace(' ', '%20')}&$skiptoken={place + 1}"
+                f"{self.address}/v1.0/{kind}?$filter={query['$filter'].replace(' ', '%20')}&$skiptoken={offset + 1}"
             )
         return page
 
@@ -186,53 +199,53 @@ class Directory:
             raise bad("Invalid value specified for property 'displayName' of resource 'Application'.")
         if audience not in AUDIENCES or not all(isinstance(tag, str) and 0 < len(tag) <= 256 for tag in tags):
             raise bad("Invalid value specified for a property of resource 'Application'.")
-        made = self._new({**body, "appId": str(uuid.uuid4()), "passwordCredentials": []})
-        self.applications[made["id"]] = made
-        return made
+        application = self._new({**body, "appId": str(uuid.uuid4()), "passwordCredentials": []})
+        self.applications[application["id"]] = application
+        return application
 
     def _create_principal(self, body: Mapping[str, Any]) -> dict[str, Any]:
         client_id = guid(_only(body, "appId"))
-        found = next((each for each in self.applications.values() if each["appId"] == client_id), None)
-        if found is None:
+        application = next((obj for obj in self.applications.values() if obj["appId"] == client_id), None)
+        if application is None:
             raise bad(_NO_APPLICATION.format(client_id))
-        if not self.knows(found["id"]):
-            if self._unknown[found["id"]] % 2:
+        if not self.knows(application["id"]):
+            if self._unknown[application["id"]] % 2:
                 raise error(403, "Authorization_RequestDenied", _NOT_LOCAL)
             raise bad(_NO_APPLICATION.format(client_id))
-        if any(each["appId"] == client_id for each in self.principals.values()):
+        if any(obj["appId"] == client_id for obj in self.principals.values()):
             raise error(409, "Request_MultipleObjectsWithSameKeyValue", "The service principal name is in use already.")
-        made = self._new({"appId": client_id, "displayName": found["displayName"]})
-        self.principals[made["id"]] = made
-        return made
+        principal = self._new({"appId": client_id, "displayName": application["displayName"]})
+        self.principals[principal["id"]] = principal
+        return principal
 
-    def add_secret(self, application: dict[str, Any], given: Mapping[str, Any], text: str = "") -> dict[str, Any]:
-        if unknown := given.keys() - {"displayName", "startDateTime", "endDateTime"}:
+    def add_secret(self, application: dict[str, Any], fields: Mapping[str, Any], text: str = "") -> dict[str, Any]:
+        if unknown := fields.keys() - {"displayName", "startDateTime", "endDateTime"}:
             raise bad(f"Invalid property '{min(unknown)}'.")
-        starts = given.get("startDateTime") or rfc3339(int(self.now()))
-        ends = given.get("endDateTime") or rfc3339(int(self.now()) + 2 * 365 * 86400)
+        starts = fields.get("startDateTime") or rfc3339(int(self.now()))
+        ends = fields.get("endDateTime") or rfc3339(int(self.now()) + 2 * 365 * 86400)
         if not (_TIME.fullmatch(starts) and _TIME.fullmatch(ends)):
             raise bad("Cannot convert the literal to the expected type 'Edm.DateTimeOffset'.")
         if parse_rfc3339(ends) <= max(parse_rfc3339(starts), self.now()):
             raise bad("Invalid value specified for property 'endDateTime' of resource 'PasswordCredential'.")
         text = text or secrets.token_urlsafe(30)
-        made = {"keyId": str(uuid.uuid4()), "displayName": given.get("displayName"), "hint": text[:3],
+        credential = {"keyId": str(uuid.uuid4()), "displayName": fields.get("displayName"), "hint": text[:3],
                 "startDateTime": starts, "endDateTime": ends}  # fmt: skip
-        application["passwordCredentials"].append(made)
-        self.texts[made["keyId"]] = text
-        self._unknown[made["keyId"]] = self.delay
-        return {**made, "secretText": text}
+        application["passwordCredentials"].append(credential)
+        self.texts[credential["keyId"]] = text
+        self._unknown[credential["keyId"]] = self.delay
+        return {**credential, "secretText": text}
 
     def _remove_password(self, application: dict[str, Any], key_id: str) -> None:
-        left = [each for each in application["passwordCredentials"] if each["keyId"] != key_id]
-        if len(left) == len(application["passwordCredentials"]):
+        remaining = [credential for credential in application["passwordCredentials"] if credential["keyId"] != key_id]
+        if len(remaining) == len(application["passwordCredentials"]):
             raise bad(f"No password credential found with keyId '{key_id}'.")
-        application["passwordCredentials"] = left
+        application["passwordCredentials"] = remaining
 
     def _join(self, group: dict[str, Any], reference: Any) -> None:
-        found = re.fullmatch(re.escape(f"{self.address}/v1.0/directoryObjects/") + "(.+)", str(reference))
-        if found is None:
+        match = re.fullmatch(re.escape(f"{self.address}/v1.0/directoryObjects/") + "(.+)", str(reference))
+        if match is None:
             raise bad("Invalid object reference.")
-        member = self._find(self.principals, found[1])["id"]
+        member = self._find(self.principals, match[1])["id"]
         if member in group["members"]:
             raise bad(
                 "One or more added object references already exist for the following modified properties: 'members'."
@@ -246,5 +259,5 @@ def _only(body: Mapping[str, Any], name: str) -> Any:
     return body[name]
 
 
-def _shown(found: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in found.items() if name != "members"}
+def _shown(obj: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in obj.items() if name != "members"}

@@ -94,8 +94,10 @@ silent Cleartext-Password := "x", Response-Packet-Type := Do-Not-Respond
 
 @contextlib.contextmanager
 def radius_server(home: Path, *, signed: bool = True) -> Iterator[int]:
-    """Yields its port. ``signed``: refuse requests without a Message-Authenticator. Raises FileNotFoundError without
-    FreeRADIUS."""
+    """Run FreeRADIUS and yield its port. If ``signed`` is true, it rejects requests without a Message-Authenticator.
+
+    Raises FileNotFoundError if FreeRADIUS is not installed.
+    """
     if FREERADIUS is None:
         raise FileNotFoundError("freeradius is not installed")
     port = free_port()
@@ -108,11 +110,11 @@ def radius_server(home: Path, *, signed: bool = True) -> Iterator[int]:
     )
     with process:
         try:
-            said: list[str] = []
-            while "Ready to process requests" not in "".join(said[-1:]):
-                said.append(process.stdout.readline())
-                if not said[-1]:
-                    raise RuntimeError(f"FreeRADIUS did not come up:\n{''.join(said)}")
+            output: list[str] = []
+            while "Ready to process requests" not in "".join(output[-1:]):
+                output.append(process.stdout.readline())
+                if not output[-1]:
+                    raise RuntimeError(f"FreeRADIUS did not come up:\n{''.join(output)}")
             yield port
         finally:
             process.terminate()

@@ -1,4 +1,4 @@
-"""A token about whose login an old server has kept too little can be used, but not renewed."""
+"""A migrated token with too little login data can be used, but not renewed."""
 
 from __future__ import annotations
 

@@ -33,13 +33,13 @@ async def secret_id(server, role="app", **params):
     return (await server.call("update", f"auth/approle/role/{role}/secret-id", params)).data
 
 
-async def login(server, secret, role_id="the-app", **incoming):
+async def login(server, secret, role_id="the-app", **request_fields):
     body = {"role_id": role_id} | ({"secret_id": secret} if secret else {})
-    return (await server.call("update", LOGIN, body, token="", **incoming)).auth
+    return (await server.call("update", LOGIN, body, token="", **request_fields)).auth
 
 
 async def stored(server):
-    """Every key of the mount, but the salt."""
+    """Return all storage keys of the mount except the salt."""
     prefix = server.tenant.router.get("auth/approle/").prefix
     keys = await leaves(server.tenant.store, prefix, 0)
     return sorted(key.removeprefix(prefix) for key in keys if not key.endswith("/salt"))
@@ -51,10 +51,10 @@ async def sweep(server):
 
 
 async def test_a_role_and_its_secret_id_open(server):
-    made = await secret_id(server, metadata='{"team": "blue", "role_name": "me"}')
-    auth = await login(server, made["secret_id"])
+    issued = await secret_id(server, metadata='{"team": "blue", "role_name": "me"}')
+    auth = await login(server, issued["secret_id"])
     assert auth["policies"] == ("default", "p")
-    assert auth["metadata"] == {"team": "blue", "role_name": "app"}  # the name of the role is not the caller's to say
+    assert auth["metadata"] == {"team": "blue", "role_name": "app"}  # the caller cannot override role_name
     assert auth["lease_duration"] == HOUR
     assert (await server.lookup(auth["client_token"]))["display_name"] == "approle"
 
@@ -67,9 +67,9 @@ async def test_what_is_wrong_is_not_told(server, role_id, secret):
 
 async def test_a_secret_id_of_another_role_opens_nothing(server):
     await server.call("update", "auth/approle/role/other", {"role_id": "other"})
-    made = await secret_id(server, "other")
+    issued = await secret_id(server, "other")
     with pytest.raises(InvalidCredentials):
-        await login(server, made["secret_id"])
+        await login(server, issued["secret_id"])
 
 
 async def test_both_ids_are_asked_for(server):
@@ -80,20 +80,20 @@ async def test_both_ids_are_asked_for(server):
 
 
 async def test_the_store_has_no_secret_id_in_it(server):
-    made = await secret_id(server, ttl="1h")
+    issued = await secret_id(server, ttl="1h")
     keys = await stored(server)
-    assert not [key for key in keys if made["secret_id"] in key]
+    assert not [key for key in keys if issued["secret_id"] in key]
     prefix = server.tenant.router.get("auth/approle/").prefix
-    assert not [key for key in keys if made["secret_id"].encode() in await server.tenant.store.get(prefix + key)]
+    assert not [key for key in keys if issued["secret_id"].encode() in await server.tenant.store.get(prefix + key)]
 
 
 @pytest.mark.parametrize("written", ["{}\n", "{}\r\n", " {} "])
 async def test_ids_as_they_are_in_files(server, written):
-    made = await secret_id(server, num_uses=1)
-    auth = await login(server, written.format(made["secret_id"]), written.format("the-app"))
+    issued = await secret_id(server, num_uses=1)
+    auth = await login(server, written.format(issued["secret_id"]), written.format("the-app"))
     assert auth["entity_id"] == (await login(server, (await secret_id(server))["secret_id"]))["entity_id"]
-    with pytest.raises(InvalidCredentials):  # it was counted
-        await login(server, made["secret_id"])
+    with pytest.raises(InvalidCredentials):  # its only use was consumed
+        await login(server, issued["secret_id"])
 
 
 async def test_ids_that_were_made_with_a_newline(server):
@@ -120,35 +120,35 @@ async def test_white_space_does_not_get_around_the_lockout(server):
 
 
 async def test_uses_are_counted(server):
-    made = await secret_id(server, num_uses=2)
-    secret = {"secret_id": made["secret_id"]}
-    assert await login(server, made["secret_id"])
+    issued = await secret_id(server, num_uses=2)
+    secret = {"secret_id": issued["secret_id"]}
+    assert await login(server, issued["secret_id"])
     assert (await server.call("update", ROLE + "/secret-id/lookup", secret)).data["secret_id_num_uses"] == 1
-    assert await login(server, made["secret_id"])
+    assert await login(server, issued["secret_id"])
     with pytest.raises(InvalidCredentials):
-        await login(server, made["secret_id"])
+        await login(server, issued["secret_id"])
     assert (await server.call("update", ROLE + "/secret-id/lookup", secret)).data is None
     with pytest.raises(NotFound):
         await server.call("list", ROLE + "/secret-id")
 
 
 async def test_of_many_at_once_only_so_many_get_in(server):
-    made = await secret_id(server, num_uses=3)
-    results = await asyncio.gather(*(login(server, made["secret_id"]) for _ in range(7)), return_exceptions=True)
+    issued = await secret_id(server, num_uses=3)
+    results = await asyncio.gather(*(login(server, issued["secret_id"]) for _ in range(7)), return_exceptions=True)
     assert sum(isinstance(result, dict) for result in results) == 3
     assert {type(result) for result in results} == {dict, InvalidCredentials}
 
 
 async def test_a_failed_login_takes_no_use(server, caplog):
-    made = await secret_id(server, num_uses=1, cidr_list="10.0.0.0/8")
-    answers = set()
-    for secret in (made["secret_id"], "guess"):  # nobody there learns whether a secret id is right
-        with pytest.raises(InvalidCredentials) as refused:
+    issued = await secret_id(server, num_uses=1, cidr_list="10.0.0.0/8")
+    messages = set()
+    for secret in (issued["secret_id"], "guess"):  # the error must not reveal whether the secret ID is valid
+        with pytest.raises(InvalidCredentials) as caught:
             await login(server, secret)
-        answers.add(str(refused.value))
-    assert len(answers) == 1
+        messages.add(str(caught.value))
+    assert len(messages) == 1
     assert "the secret ID does not allow logins from 127.0.0.1" in caplog.text
-    assert await login(server, made["secret_id"], remote_address="10.0.0.7")
+    assert await login(server, issued["secret_id"], remote_address="10.0.0.7")
 
 
 async def test_a_machine_that_has_moved_does_not_lock_out_the_others(server):
@@ -160,13 +160,13 @@ async def test_a_machine_that_has_moved_does_not_lock_out_the_others(server):
 
 
 async def test_a_secret_id_ends(server):
-    made = await secret_id(server, ttl="1h")
-    assert made["secret_id_ttl"] == HOUR
+    issued = await secret_id(server, ttl="1h")
+    assert issued["secret_id_ttl"] == HOUR
     server.clock.advance(HOUR - 1)
-    assert await login(server, made["secret_id"])
+    assert await login(server, issued["secret_id"])
     server.clock.advance(1)
     with pytest.raises(InvalidCredentials):
-        await login(server, made["secret_id"])
+        await login(server, issued["secret_id"])
     before = await stored(server)
     await sweep(server)
     assert set(before) - set(await stored(server)) == {key for key in before if key.split("/")[0] in
@@ -175,11 +175,11 @@ async def test_a_secret_id_ends(server):
 
 async def test_what_has_ended_is_swept_without_being_asked(server):
     await secret_id(server, ttl="1h")
-    made = await secret_id(server)
+    issued = await secret_id(server)
     server.clock.advance(2 * HOUR)
-    await login(server, made["secret_id"])
+    await login(server, issued["secret_id"])
     await server.tenant.router.get("auth/approle/").engine.sweeper.task
-    assert (await server.call("list", ROLE + "/secret-id")).data == {"keys": [made["secret_id_accessor"]]}
+    assert (await server.call("list", ROLE + "/secret-id")).data == {"keys": [issued["secret_id_accessor"]]}
 
 
 async def test_a_sweep_takes_many(server):
@@ -191,17 +191,17 @@ async def test_a_sweep_takes_many(server):
 
 
 async def test_a_deleted_role_takes_its_secret_ids_with_it(server):
-    made = await secret_id(server, ttl="1h")
+    issued = await secret_id(server, ttl="1h")
     await server.call("delete", ROLE)
-    await server.call("update", ROLE, {"role_id": "the-app"})  # made again, it has none of the old ones
+    await server.call("update", ROLE, {"role_id": "the-app"})  # a recreated role has none of the old secret IDs
     with pytest.raises(InvalidCredentials):
-        await login(server, made["secret_id"])
+        await login(server, issued["secret_id"])
     await sweep(server)
     assert [key.partition("/")[0] for key in await stored(server)] == ["role-id", "role"]
 
 
 @pytest.mark.parametrize(
-    ("role", "given", "expected"),
+    ("role", "params", "expected"),
     [
         ({}, {}, (0, 0)),
         ({"secret_id_num_uses": 5, "secret_id_ttl": 100}, {}, (5, 100)),
@@ -223,43 +223,43 @@ async def test_a_deleted_role_takes_its_secret_ids_with_it(server):
         ({"bind_secret_id": False, "token_bound_cidrs": "::1"}, {}, "bind_secret_id is not set"),
     ],
 )
-async def test_bounds_of_a_secret_id(server, role, given, expected):
+async def test_bounds_of_a_secret_id(server, role, params, expected):
     await server.call("update", ROLE, role)
     if isinstance(expected, str):
         with pytest.raises(InvalidRequest, match=expected):
-            await secret_id(server, **given)
+            await secret_id(server, **params)
     else:
-        made = await secret_id(server, **given)
-        assert (made["secret_id_num_uses"], made["secret_id_ttl"]) == expected
+        issued = await secret_id(server, **params)
+        assert (issued["secret_id_num_uses"], issued["secret_id_ttl"]) == expected
 
 
 async def test_custom_secret_ids(server):
     path = ROLE + "/custom-secret-id"
     await server.call("update", path, {"secret_id": "of my own"})
     assert await login(server, "of my own")
-    for given, told in (("of my own", "already registered"), ("", "missing"), ("x" * 4097, "longer than 4096")):
-        with pytest.raises(InvalidRequest, match=told):
-            await server.call("update", path, {"secret_id": given})
+    for value, message in (("of my own", "already registered"), ("", "missing"), ("x" * 4097, "longer than 4096")):
+        with pytest.raises(InvalidRequest, match=message):
+            await server.call("update", path, {"secret_id": value})
 
 
 async def test_accessors(server):
-    made = [await secret_id(server) for _ in range(3)]
-    accessors = sorted(m["secret_id_accessor"] for m in made)
+    issued = [await secret_id(server) for _ in range(3)]
+    accessors = sorted(m["secret_id_accessor"] for m in issued)
     assert (await server.call("list", ROLE + "/secret-id")).data == {"keys": accessors}
     assert (await server.call("list", ROLE + "/secret-id", {"after": accessors[0], "limit": 1})).data == {
         "keys": accessors[1:2]
     }
-    one = {"secret_id_accessor": made[0]["secret_id_accessor"]}
-    found = (await server.call("update", ROLE + "/secret-id-accessor/lookup", one)).data
-    assert found == (await server.call("update", ROLE + "/secret-id/lookup", made[0])).data
+    one = {"secret_id_accessor": issued[0]["secret_id_accessor"]}
+    by_accessor = (await server.call("update", ROLE + "/secret-id-accessor/lookup", one)).data
+    assert by_accessor == (await server.call("update", ROLE + "/secret-id/lookup", issued[0])).data
     await server.call("update", ROLE + "/secret-id-accessor/destroy", one)
     with pytest.raises(InvalidCredentials):
-        await login(server, made[0]["secret_id"])
+        await login(server, issued[0]["secret_id"])
     assert (await server.call("update", ROLE + "/secret-id-accessor/lookup", one)).status == 404
     with pytest.raises(NotFound, match="failed to find accessor"):
         await server.call("update", ROLE + "/secret-id-accessor/destroy", one)
-    await server.call("delete", ROLE + "/secret-id/destroy", {"secret_id": made[1]["secret_id"]})
-    assert (await server.call("list", ROLE + "/secret-id")).data == {"keys": [made[2]["secret_id_accessor"]]}
+    await server.call("delete", ROLE + "/secret-id/destroy", {"secret_id": issued[1]["secret_id"]})
+    assert (await server.call("list", ROLE + "/secret-id")).data == {"keys": [issued[2]["secret_id_accessor"]]}
 
 
 async def test_a_wrapped_secret_id_tells_its_accessor(server):
@@ -304,7 +304,7 @@ async def test_a_secret_id_gives_no_more_addresses_than_its_role_has_now(server)
 
 
 async def test_the_metadata_of_a_login_is_that_of_the_alias(server):
-    """For templates in policies."""
+    """Templated policies depend on this."""
     auth = await login(server, (await secret_id(server, metadata={"team": "a"}))["secret_id"])
     [alias] = (await server.call("read", f"identity/entity/id/{auth['entity_id']}")).data["aliases"]
     assert alias["metadata"] == auth["metadata"] == {"team": "a", "role_name": "app"}
@@ -316,11 +316,11 @@ async def test_a_role_id_is_one_role_s(server):
     await server.call("update", "auth/approle/role/Other", {})
     with pytest.raises(InvalidRequest, match="already in use"):
         await server.call("update", "auth/approle/role/other/role-id", {"role_id": "the-app"})
-    made = await secret_id(server)
+    issued = await secret_id(server)
     await server.call("update", ROLE + "/role-id", {"role_id": "fresh"})
     with pytest.raises(InvalidCredentials):
-        await login(server, made["secret_id"])
-    assert await login(server, made["secret_id"], "fresh")
+        await login(server, issued["secret_id"])
+    assert await login(server, issued["secret_id"], "fresh")
     await server.call("update", "auth/approle/role/other/role-id", {"role_id": "the-app"})  # it is free again
     for wrong in ("", "x" * 4097):
         with pytest.raises(InvalidRequest, match="role_id is"):
@@ -343,19 +343,19 @@ SETTINGS = {
 
 @pytest.mark.parametrize("path", SETTINGS)
 async def test_single_settings(server, path):
-    name, given, shown = SETTINGS[path]
+    name, value, expected = SETTINGS[path]
     await server.call("update", "auth/approle/role/new", {})
     default = (await server.call("read", "auth/approle/role/new")).data[name]
-    await server.call("update", f"{ROLE}/{path}", {name: given})
-    assert (await server.call("read", f"{ROLE}/{path}")).data == {name: shown}
-    assert (await server.call("read", ROLE)).data[name] == shown
+    await server.call("update", f"{ROLE}/{path}", {name: value})
+    assert (await server.call("read", f"{ROLE}/{path}")).data == {name: expected}
+    assert (await server.call("read", ROLE)).data[name] == expected
     await server.call("delete", f"{ROLE}/{path}")
     assert (await server.call("read", ROLE)).data[name] == default
     await server.call("delete", f"auth/approle/role/nobody/{path}")
     with pytest.raises(NotFound):
         await server.call("read", f"auth/approle/role/nobody/{path}")
     with pytest.raises(UnsupportedPath):
-        await server.call("update", f"auth/approle/role/nobody/{path}", {name: given})
+        await server.call("update", f"auth/approle/role/nobody/{path}", {name: value})
     if "cidrs" not in path:
         with pytest.raises(InvalidRequest, match="missing "):
             await server.call("update", f"{ROLE}/{path}", {})
@@ -407,27 +407,27 @@ async def test_renewal_follows_the_role(server):
 
 
 async def test_all_of_it_survives_a_seal(server):
-    made = await secret_id(server)
+    issued = await secret_id(server)
     await server.seal()
     await server.unseal()
-    assert await login(server, made["secret_id"])
+    assert await login(server, issued["secret_id"])
 
 
 async def test_an_id_opens_the_role_that_has_it_whoever_had_it_before(server):
-    mine = (await secret_id(server))["secret_id"]
-    assert (await login(server, mine))["metadata"] == {"role_name": "app"}
+    app_secret = (await secret_id(server))["secret_id"]
+    assert (await login(server, app_secret))["metadata"] == {"role_name": "app"}
     await server.call("update", ROLE + "/role-id", {"role_id": "fresh"})
     with pytest.raises(InvalidCredentials):
-        await login(server, mine)
+        await login(server, app_secret)
     await server.call("update", "auth/approle/role/other", {"token_policies": "q", "role_id": "the-app"})
-    theirs = (await secret_id(server, "other"))["secret_id"]
-    assert (await login(server, theirs))["metadata"] == {"role_name": "other"}
+    other_secret = (await secret_id(server, "other"))["secret_id"]
+    assert (await login(server, other_secret))["metadata"] == {"role_name": "other"}
     with pytest.raises(InvalidCredentials):
-        await login(server, mine)
-    assert (await login(server, mine, "fresh"))["metadata"] == {"role_name": "app"}
+        await login(server, app_secret)
+    assert (await login(server, app_secret, "fresh"))["metadata"] == {"role_name": "app"}
     await server.call("delete", "auth/approle/role/other")
     with pytest.raises(InvalidCredentials):
-        await login(server, theirs)
+        await login(server, other_secret)
 
 
 @pytest.mark.parametrize(
@@ -445,7 +445,7 @@ async def test_an_id_opens_the_role_that_has_it_whoever_had_it_before(server):
     ],
 )
 async def test_what_belongs_to_a_role_that_is_gone_is_not_found(server, op, path, body):
-    """Terraform forgets secret ids then, and stops at any other error."""
+    """On a 404, Terraform removes the secret ID from its state. It aborts on any other error."""
     await server.call("delete", ROLE)
     with pytest.raises(NotFound):
         await server.call(op, f"{ROLE}/{path}", body)

@@ -1,4 +1,4 @@
-"""Machines log in with the role ids and secret ids that they have from Vault or OpenBao."""
+"""Role IDs and secret IDs that were migrated from Vault or OpenBao still log in."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ def secret_id(text: str, role: str = "web", folder: str = "secret_id/", **stored
     return {f"{folder}{hashed(role)}/{hashed(text)}": entry | stored}
 
 
-async def login(server, text, role_id="web-id", **incoming):
+async def login(server, text, role_id="web-id", **request_fields):
     body = {"role_id": role_id, "secret_id": text}
-    return (await server.call("update", "auth/approle/login", body, token="", **incoming)).auth
+    return (await server.call("update", "auth/approle/login", body, token="", **request_fields)).auth
 
 
 async def ask(server, path, **data):
@@ -63,8 +63,8 @@ async def test_accessors_find_and_destroy_secret_ids(server):
     await adopt_mount(server, "approle", {"role/web": ROLE, **secret_id("a"), **secret_id("b")}, table="auth")
     keys = (await server.call("list", "auth/approle/role/web/secret-id")).data["keys"]
     assert keys == ["accessor of a", "accessor of b"]
-    found = await ask(server, "secret-id-accessor/lookup", secret_id_accessor="accessor of a")
-    assert found["creation_time"] == "2025-06-15T10:00:00.123456Z"
+    entry = await ask(server, "secret-id-accessor/lookup", secret_id_accessor="accessor of a")
+    assert entry["creation_time"] == "2025-06-15T10:00:00.123456Z"
     await ask(server, "secret-id-accessor/destroy", secret_id_accessor="accessor of a")
     with pytest.raises(InvalidCredentials):
         await login(server, "a")
@@ -75,9 +75,9 @@ async def test_accessors_find_and_destroy_secret_ids(server):
 
 async def test_an_adopted_role_gets_more_secret_ids(server):
     await adopt_mount(server, "approle", {"role/web": ROLE, **secret_id("old")}, table="auth")
-    made = await ask(server, "secret-id")
-    assert (made["secret_id_num_uses"], made["secret_id_ttl"]) == (10, 86400)
-    assert await login(server, made["secret_id"])
+    issued = await ask(server, "secret-id")
+    assert (issued["secret_id_num_uses"], issued["secret_id_ttl"]) == (10, 86400)
+    assert await login(server, issued["secret_id"])
     with pytest.raises(InvalidRequest, match="already registered"):
         await ask(server, "custom-secret-id", secret_id="old")
 

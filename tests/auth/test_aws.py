@@ -26,24 +26,24 @@ AT = "auth/aws/"
 
 @pytest.fixture(scope="module")
 def amazon():
-    with only_loopback(**ENVIRONMENT), aws() as made:
-        made.ann = made.user("ann", path="/people/")
-        made.web = made.role("web", "/apps/")
-        made.pod = made.session(made.web, "pod-1")
-        made.machine = made.instance("web")
-        yield made
+    with only_loopback(**ENVIRONMENT), aws() as account:
+        account.ann = account.user("ann", path="/people/")
+        account.web = account.role("web", "/apps/")
+        account.pod = account.session(account.web, "pod-1")
+        account.machine = account.instance("web")
+        yield account
 
 
 @pytest.fixture
 async def server(amazon):
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())  # AWS has the real time
-    await made.call("update", "sys/auth/aws", {"type": "aws"})
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())  # AWS uses the real time
+    await server.call("update", "sys/auth/aws", {"type": "aws"})
     endpoints = dict.fromkeys(("endpoint", "iam_endpoint", "sts_endpoint"), amazon.endpoint)
     keys = {"access_key": amazon.server.access_key, "secret_key": amazon.server.secret_key}
-    await made.call("update", AT + "config/client", {**endpoints, **keys, "max_retries": 0})
-    yield made
-    await made.seal()
+    await server.call("update", AT + "config/client", {**endpoints, **keys, "max_retries": 0})
+    yield server
+    await server.seal()
 
 
 async def role(server, name, **settings):
@@ -64,16 +64,16 @@ async def test_a_user_logs_in_and_is_known_again(server, amazon):
     arn = f"arn:aws:iam::{ACCOUNT}:user/people/ann"
     await role(server, "People", bound_iam_principal_arn=arn)
     auth = await login(server, signed(amazon.ann), role="people")
-    shown = (await server.call("read", AT + "role/people")).data
+    data = (await server.call("read", AT + "role/people")).data
     assert auth["policies"] == ("default", "p")
-    assert auth["metadata"] == {"account_id": ACCOUNT, "auth_type": "iam", "role_id": shown["role_id"]}
+    assert auth["metadata"] == {"account_id": ACCOUNT, "auth_type": "iam", "role_id": data["role_id"]}
     assert (await server.lookup(auth["client_token"]))["display_name"] == "aws-ann"
-    length = {"Content-Length": "43"}  # which Go's clients sign, too
+    length = {"Content-Length": "43"}  # Go clients sign this header too
     again = await login(server, signed(amazon.ann, url=amazon.endpoint, headers=length), role="PEOPLE")
     assert again["entity_id"] == auth["entity_id"]
-    assert shown["bound_iam_principal_arn"] == (arn,)
-    assert len(shown["bound_iam_principal_id"]) == 1
-    assert "tag_key" not in shown
+    assert data["bound_iam_principal_arn"] == (arn,)
+    assert len(data["bound_iam_principal_id"]) == 1
+    assert "tag_key" not in data
 
 
 async def test_the_name_of_the_principal_is_that_of_the_role(server, amazon):
@@ -140,19 +140,19 @@ async def test_aws_verifies_the_signature(server, amazon):
 
 @pytest.fixture
 def busy():
-    """An STS that has too many requests: its URL, and the errors that it gives before it answers."""
+    """A throttling STS. Yields its URL and a list of the errors to return before it succeeds."""
     errors = []
     identity = f"<Arn>arn:aws:iam::{ACCOUNT}:user/ann</Arn><UserId>AIDA</UserId>"
-    found = f"<GetCallerIdentityResult>{identity}</GetCallerIdentityResult>"
+    result = f"<GetCallerIdentityResult>{identity}</GetCallerIdentityResult>"
 
-    def answer(request, body):
+    def handle(request, body):
         if errors:
             status, code = errors.pop(0)
             raise Refusal(status, f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>".encode())
-        return f"<GetCallerIdentityResponse>{found}</GetCallerIdentityResponse>".encode()
+        return f"<GetCallerIdentityResponse>{result}</GetCallerIdentityResponse>".encode()
 
-    with serving(answer) as place:
-        yield f"http://{place}", errors
+    with serving(handle) as address:
+        yield f"http://{address}", errors
 
 
 async def test_a_login_waits_until_aws_has_time(server, amazon, busy):
@@ -163,7 +163,7 @@ async def test_a_login_waits_until_aws_has_time(server, amazon, busy):
     errors += [(503, "RequestLimitExceeded"), (400, "Throttling")]
     with pytest.raises(InvalidRequest, match="received error code 400 from AWS: Throttling") as caught:
         await login(server, signed(amazon.ann), role="r")
-    assert caught.value.status == 500  # so clients try again
+    assert caught.value.status == 500  # so that clients retry
     await server.call("update", AT + "config/client", {"max_retries": -1})
     errors += [(400, "Throttling"), (429, "TooManyRequestsException")]
     await login(server, signed(amazon.ann), role="r")
@@ -245,7 +245,7 @@ async def test_a_new_user_of_the_same_name_is_another(server, amazon):
     with pytest.raises(InvalidRequest, match="does not belong to the role"):
         await login(server, signed(new), role="r")
     await server.call("update", "auth/token/renew-self", token=auth["client_token"])
-    await role(server, "r", bound_iam_principal_arn=arn)  # asks for the id again
+    await role(server, "r", bound_iam_principal_arn=arn)  # resolves the unique ID again
     await login(server, signed(new), role="r")
     with pytest.raises(InvalidRequest, match="no longer bound to ARN"):
         await server.call("update", "auth/token/renew-self", token=auth["client_token"])
@@ -315,7 +315,7 @@ async def test_an_instance_needs_its_nonce_to_come_again(instances, amazon):
         await login(instances, document, role="r", nonce="new")
     restarted = amazon.signature(amazon.document(amazon.machine, pendingTime="2026-02-01T00:00:00Z"))
     await login(instances, restarted, role="r", nonce="new")
-    await login(instances, restarted, role="r", nonce="new")  # which counts from now on
+    await login(instances, restarted, role="r", nonce="new")  # the new nonce is now the valid one
 
 
 async def test_an_instance_may_log_in_only_once(instances, amazon):
@@ -375,14 +375,14 @@ async def test_tags_restrict_instances_further(instances, amazon):
     document = amazon.signature(amazon.document(machine))
     await role(instances, "r", policies="p,q", role_tag="Vault")
 
-    async def tagged(**settings):
-        made = (await instances.call("update", AT + "role/r/tag", settings)).data
-        amazon.ec2.create_tags([machine], {made["tag_key"]: made["tag_value"]})
-        return made["tag_value"]
+    async def apply_tag(**settings):
+        tag_data = (await instances.call("update", AT + "role/r/tag", settings)).data
+        amazon.ec2.create_tags([machine], {tag_data["tag_key"]: tag_data["tag_value"]})
+        return tag_data["tag_value"]
 
     with pytest.raises(InvalidRequest, match='missing tag with key "Vault" on the instance'):
         await login(instances, document, role="r")
-    tag = await tagged(policies="q", max_ttl="10m", instance_id=machine)
+    tag = await apply_tag(policies="q", max_ttl="10m", instance_id=machine)
     auth = await login(instances, document, role="r", nonce="n")
     assert (auth["policies"], auth["lease_duration"]) == (("default", "q"), 600)
     assert auth["metadata"]["role_tag_max_ttl"] == "10m0s"
@@ -393,10 +393,10 @@ async def test_tags_restrict_instances_further(instances, amazon):
     }  # fmt: skip
     with pytest.raises(InvalidRequest, match="role tag is deny listed"):
         await login(instances, document, role="r", nonce="n")
-    await tagged(instance_id="i-other")
+    await apply_tag(instance_id="i-other")
     with pytest.raises(InvalidRequest, match="used by an unauthorized instance"):
         await login(instances, document, role="r", nonce="n")
-    await tagged(policies="root")
+    await apply_tag(policies="root")
     with pytest.raises(InvalidRequest, match="must be subset of policies on the role"):
         await login(instances, document, role="r", nonce="n")
     amazon.ec2.create_tags([machine], {"Vault": tag.replace("p=q", "p=p")})
@@ -425,33 +425,33 @@ async def test_the_access_key_is_rotated_as_soon_as_aws_accepts_the_new_one(serv
     new = (await server.call("update", AT + "config/rotate-root")).data["access_key"]
     with pytest.raises(InvalidRequest, match="the last rotation waits until the cloud accepts the new secret"):
         await server.call("update", AT + "config/rotate-root")
-    known = amazon.iam.users["rotated"].access_keys
-    not_everywhere = known.pop()
+    iam_keys = amazon.iam.users["rotated"].access_keys
+    unpropagated_key = iam_keys.pop()
     for used in (keys.access_key, new):
         server.clock.advance(61)
         await server.reap()
         assert (await server.call("read", AT + "config/client")).data["access_key"] == used
-        assert [key.access_key_id for key in known] == [used]
+        assert [key.access_key_id for key in iam_keys] == [used]
         await role(server, "r", bound_iam_principal_arn=amazon.web)
         if used != new:
-            known.append(not_everywhere)
+            iam_keys.append(unpropagated_key)
     assert "secret_key" not in (await server.call("read", AT + "config/client")).data
 
 
 async def test_credentials_are_removed_as_terraform_does_it(server):
-    answer = await server.call("update", AT + "config/client", {"access_key": "", "allowed_sts_header_values": None})
-    assert not answer.warnings
-    shown = (await server.call("read", AT + "config/client")).data
-    assert (shown["access_key"], shown["allowed_sts_header_values"]) == ("", None)
+    response = await server.call("update", AT + "config/client", {"access_key": "", "allowed_sts_header_values": None})
+    assert not response.warnings
+    data = (await server.call("read", AT + "config/client")).data
+    assert (data["access_key"], data["allowed_sts_header_values"]) == ("", None)
 
 
 async def test_the_access_key_and_its_secret_may_come_one_after_the_other(server, amazon):
     await server.call("update", AT + "config/client", {"access_key": ""})
     for name, missing in (("access_key", "secret_key"), ("secret_key", "")):
-        given = {name: getattr(amazon.server, name)}
-        answer = await server.call("update", AT + "config/client", given)
-        assert [warning.split()[0] for warning in answer.warnings] == ([missing] if missing else [])
-    await role(server, "r", bound_iam_principal_arn=amazon.web)  # which asks AWS
+        params = {name: getattr(amazon.server, name)}
+        response = await server.call("update", AT + "config/client", params)
+        assert [warning.split()[0] for warning in response.warnings] == ([missing] if missing else [])
+    await role(server, "r", bound_iam_principal_arn=amazon.web)  # this calls AWS
 
 
 async def test_a_warning_names_another_address_for_the_stored_secret(server):
@@ -464,14 +464,14 @@ async def test_a_warning_names_another_address_for_the_stored_secret(server):
 
 @pytest.fixture
 def message(amazon, tmp_path):
-    """A document in the form that Amazon sends (BER with indefinite lengths, DSA, SHA-1), and its certificate."""
+    """A document in Amazon's format (BER with indefinite lengths, DSA, SHA-1), and its certificate."""
     if shutil.which("openssl") is None:
         pytest.skip("needs openssl")
     (tmp_path / "document").write_bytes(amazon.document(amazon.machine))
     certificate = amazon.write_dsa(tmp_path / "signer.pem")
     command = "smime -sign -nodetach -binary -nocerts -stream -md sha1 -signer signer.pem -in document -outform DER"
-    done = subprocess.run(["openssl", *command.split()], cwd=tmp_path, capture_output=True, check=True)
-    return base64.b64encode(done.stdout).decode(), certificate
+    result = subprocess.run(["openssl", *command.split()], cwd=tmp_path, capture_output=True, check=True)
+    return base64.b64encode(result.stdout).decode(), certificate
 
 
 async def test_documents_in_the_form_that_amazon_sends(instances, message):
@@ -486,8 +486,8 @@ async def test_documents_in_the_form_that_amazon_sends(instances, message):
 async def test_the_command_line_signs_too(server, amazon):
     await role(server, "ann", bound_iam_principal_arn="arn:aws:iam::*")
     await server.call("update", AT + "config/client", {"iam_server_id_header_value": "vault"})
-    given = {"aws_access_key_id": amazon.ann.access_key, "aws_secret_access_key": amazon.ann.secret_key}
-    await login(server, aws_login.parameters({**given, "header_value": "vault", "region": REGION}, time.time()))
+    params = {"aws_access_key_id": amazon.ann.access_key, "aws_secret_access_key": amazon.ann.secret_key}
+    await login(server, aws_login.parameters({**params, "header_value": "vault", "region": REGION}, time.time()))
     with pytest.raises(ValueError, match="there are no AWS credentials"):
         aws_login.parameters({}, time.time())
 
@@ -525,7 +525,7 @@ async def test_a_failed_rotation_leaves_no_key_behind(server, amazon):
     await asyncio.to_thread(amazon.iam.create_access_key, "kept")
     mount = server.tenant.router.get(AT)
     request = Request("update", "config/rotate-root", PrefixView(server.tenant.store, mount.prefix))
-    for began, left in ((time.time() - 3600, 2), (time.time(), 1)):  # a key from another time is not the rotation's
+    for began, left in ((time.time() - 3600, 2), (time.time(), 1)):  # a key created at another time is unrelated
         await mount.engine.settle_rotation(request, Intent("rotation", {"user": "kept"}, time=began))
         assert len(amazon.iam.list_access_keys("kept")) == left
     assert amazon.iam.list_access_keys("kept")[0].access_key_id == keys.access_key
@@ -533,11 +533,11 @@ async def test_a_failed_rotation_leaves_no_key_behind(server, amazon):
 
 @pytest.fixture
 def pod_identity(amazon):
-    """The address of the service that gives a pod the credentials of its role."""
-    lent = amazon.session(amazon.web, "caveau")
-    answer = {"AccessKeyId": lent.access_key, "SecretAccessKey": lent.secret_key, "Token": lent.token}
-    with serving(lambda request, body: answer) as place:
-        yield f"http://{place}/v1/credentials"
+    """The URL of a mock EKS Pod Identity agent, which serves the credentials of the pod's role."""
+    session = amazon.session(amazon.web, "caveau")
+    response = {"AccessKeyId": session.access_key, "SecretAccessKey": session.secret_key, "Token": session.token}
+    with serving(lambda request, body: response) as address:
+        yield f"http://{address}/v1/credentials"
 
 
 async def test_the_server_asks_aws_with_the_role_of_its_pod(server, pod_identity, amazon, monkeypatch):
@@ -553,21 +553,21 @@ async def test_the_server_asks_aws_with_the_role_of_its_pod(server, pod_identity
 
 @pytest.fixture
 def own_credentials(monkeypatch):
-    """The server's own credentials, and the headers that a stranger gets."""
+    """Set the server's own credentials. Yields the URL of an untrusted endpoint and the headers that it receives."""
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIASERVER")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "s3cret")
     seen = []
-    with serving(lambda request, body: seen.append(request.headers)) as place:
-        yield f"http://{place}", seen
+    with serving(lambda request, body: seen.append(request.headers)) as address:
+        yield f"http://{address}", seen
 
 
 @pytest.mark.parametrize("changed", ["iam_endpoint", "sts_endpoint"])
 async def test_the_servers_own_credentials_are_only_for_amazon(server, own_credentials, amazon, changed, monkeypatch):
-    stranger, seen = own_credentials
+    untrusted_url, seen = own_credentials
     monkeypatch.setenv("AWS_ENDPOINT_URL", amazon.endpoint)
     await server.call("update", AT + f"config/sts/{ACCOUNT}", {"sts_role": amazon.web})
-    await server.call("update", AT + "config/client", {"access_key": "", "secret_key": "", changed: stranger})
-    with pytest.raises(InvalidRequest, match=f"own credentials for AWS are not sent to {stranger}"):
+    await server.call("update", AT + "config/client", {"access_key": "", "secret_key": "", changed: untrusted_url})
+    with pytest.raises(InvalidRequest, match=f"own credentials for AWS are not sent to {untrusted_url}"):
         await role(server, "r", bound_iam_principal_arn=amazon.web)
     assert not seen
 
@@ -584,7 +584,7 @@ async def test_other_namespaces_get_the_servers_own_credentials_only_if_the_oper
     allowed = namespaces in (("team",), ("*",))
     problem = (
         "InvalidClientTokenId" if allowed else "outside the root namespace, credentials for AWS must be set"
-    )  # the first: from AWS
+    )  # the first error comes from AWS
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", f"team/{AT}role/r", {"bound_iam_principal_arn": amazon.web})
     await server.seal()

@@ -1,4 +1,4 @@
-"""IAM users, roles and EC2 instances log in as they did at Vault."""
+"""IAM users, roles and EC2 instances still log in after a migration from Vault."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def tag(text: str) -> str:
 
 @pytest.fixture
 def adopt(server, amazon):  # noqa: F811
-    """Takes over entries, with a configuration that asks AWS's stand-in."""
+    """A function that migrates storage entries, together with a client configuration that points to the AWS mock."""
     endpoints = dict.fromkeys(("endpoint", "iam_endpoint", "sts_endpoint"), amazon.endpoint)
     keys = {"access_key": amazon.server.access_key, "secret_key": amazon.server.secret_key}
     server.clock.advance(time.time() - server.clock.time())
@@ -63,16 +63,19 @@ async def test_iam(server, amazon, adopt):  # noqa: F811
 
 async def test_instances_need_the_nonce_that_they_have(server, amazon, adopt):  # noqa: F811
     machine = await asyncio.to_thread(amazon.instance, "web")
-    known = {"role": "r", "client_nonce": "n", "creation_time": BEFORE, "disallow_reauthentication": False,
+    access_entry = {"role": "r", "client_nonce": "n", "creation_time": BEFORE, "disallow_reauthentication": False,
              "pending_time": BEFORE, "expiration_time": LATER, "last_updated_time": BEFORE}  # fmt: skip
     certificate = {"aws_public_cert": amazon.certificate, "type": "identity"}
     old = {"role_id": "3", "auth_type": "ec2", "bound_ami_id": "ami-1", "policies": ["old"]}
     denied = tag("v1:+/+/:r=r:d=false:m=false")
     entries = {
-        "role/r": EC2, "role/old": old, f"whitelist/identity/{machine}": known, "config/certificate/own": certificate,
+        "role/r": EC2,
+        "role/old": old,
+        f"whitelist/identity/{machine}": access_entry,
+        "config/certificate/own": certificate,
         f"blacklist/roletag/{b64encode(denied.encode()).decode()}": {"creation_time": BEFORE, "expiration_time": LATER},
         "config/tidy/identity-whitelist": {"safety_buffer": 3600, "disable_periodic_tidy": True},
-    }  # fmt: skip
+    }
     report = await adopt(entries)
     assert not report.left
     document = amazon.signature(amazon.document(machine))

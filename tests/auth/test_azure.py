@@ -22,26 +22,26 @@ SHOP = {"subscription_id": "sub-1", "resource_group_name": "shop"}
 
 @pytest.fixture(scope="module")
 def microsoft():
-    with only_loopback(), azure() as made:
-        made.add(f"{GROUP}/Microsoft.Compute/virtualMachines/web-1", "oid-1", "oid-2")
-        made.add(f"{GROUP}/Microsoft.Compute/virtualMachineScaleSets/web", "oid-3")
-        made.add(f"{GROUP}/Microsoft.Web/sites/api", "oid-4")
+    with only_loopback(), azure() as cloud:
+        cloud.add(f"{GROUP}/Microsoft.Compute/virtualMachines/web-1", "oid-1", "oid-2")
+        cloud.add(f"{GROUP}/Microsoft.Compute/virtualMachineScaleSets/web", "oid-3")
+        cloud.add(f"{GROUP}/Microsoft.Web/sites/api", "oid-4")
         versions = [{"resourceType": "Sites", "apiVersions": ["2025-01-01-preview", "2024-04-01"]}]
-        made.resources["/subscriptions/sub-1/providers/microsoft.web"] = {"resourceTypes": versions}
-        made.identities("pods", ("oid-5", "client-5"), ("oid-6", "client-6"))
-        yield made
+        cloud.resources["/subscriptions/sub-1/providers/microsoft.web"] = {"resourceTypes": versions}
+        cloud.identities("pods", ("oid-5", "client-5"), ("oid-6", "client-6"))
+        yield cloud
 
 
 @pytest.fixture
 async def server(microsoft):
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())
-    await made.call("update", "sys/auth/azure", {"type": "azure"})
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())
+    await server.call("update", "sys/auth/azure", {"type": "azure"})
     endpoints = dict.fromkeys(("login_endpoint", "management_endpoint", "graph_endpoint"), microsoft.address)
     client = {"client_id": CLIENT, "client_secret": "s3cret"}
-    await made.call("update", AT + "config", {"tenant_id": TENANT, "resource": RESOURCE, **client, **endpoints})
-    yield made
-    await made.seal()
+    await server.call("update", AT + "config", {"tenant_id": TENANT, "resource": RESOURCE, **client, **endpoints})
+    yield server
+    await server.seal()
 
 
 async def role(server, **settings):
@@ -56,7 +56,7 @@ async def test_an_identity_logs_in_and_is_known_again(server, microsoft):
     await role(server, bound_service_principal_ids="OID-1")
     auth = await login(server, microsoft.token(groups=["g-1"]), vm_name="unchecked", **SHOP)
     assert auth["policies"] == ("default", "p")
-    assert auth["metadata"] == {"role": "r"}  # and nothing that Azure has not confirmed
+    assert auth["metadata"] == {"role": "r"}  # nothing that Azure has not confirmed
     assert (await login(server, microsoft.token()))["entity_id"] == auth["entity_id"]
     await server.call("update", "auth/token/renew-self", token=auth["client_token"])
     await server.call("delete", AT + "role/r")
@@ -107,7 +107,8 @@ async def test_both_versions_of_tokens(server, microsoft, resource, claims, prob
     ({"bound_resource_groups": "pods"}, {"principal": "oid-9", "azp": "client-9"}, False),
     ({"bound_resource_groups": "shop"}, {"principal": "oid-6"}, False),
     ({"bound_resource_groups": "pods", "bound_locations": "westeurope"}, {"principal": "oid-6"}, False),
-    ({"bound_subscription_ids": "sub-1"}, {"principal": "oid-6"}, False),  # it is in another group than the machine
+    # the identity and the VM are in different groups
+    ({"bound_subscription_ids": "sub-1"}, {"principal": "oid-6"}, False),
 ])  # fmt: skip
 async def test_pods_have_identities_that_their_machine_does_not_have(server, microsoft, settings, claims, allowed):
     await role(server, **settings)
@@ -128,8 +129,8 @@ async def test_a_login_waits_until_azure_has_time(server, microsoft):
     microsoft.busy = 1
     with pytest.raises(InvalidRequest, match="Azure answered 429: TooManyRequests"):
         await login(server, microsoft.token(), vm_name="web-1", **SHOP)
-    shown = (await server.call("read", AT + "config")).data
-    assert (shown["max_retries"], shown["retry_delay"], shown["max_retry_delay"]) == (0, 2 * 10**9, 10 * 10**9)
+    data = (await server.call("read", AT + "config")).data
+    assert (data["max_retries"], data["retry_delay"], data["max_retry_delay"]) == (0, 2 * 10**9, 10 * 10**9)
 
 
 async def test_groups(server, microsoft):
@@ -169,9 +170,9 @@ async def test_the_machine_of_an_identity(server, microsoft, settings, principal
 
 
 async def test_the_configuration(server):
-    shown = (await server.call("read", AT + "config")).data
-    assert (shown["tenant_id"], shown["client_id"]) == (TENANT, CLIENT)
-    assert "client_secret" not in shown
+    data = (await server.call("read", AT + "config")).data
+    assert (data["tenant_id"], data["client_id"]) == (TENANT, CLIENT)
+    assert "client_secret" not in data
     for wrong, problem in (
         ({"environment": "x"}, "environment must be"),
         ({"login_endpoint": "x"}, "is not a URL"),

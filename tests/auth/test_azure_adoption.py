@@ -1,4 +1,4 @@
-"""Identities of Azure log in as they did at Vault."""
+"""Azure identities still log in after a migration from Vault."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ ROLE = {"bound_service_principal_ids": ["oid-1"], "bound_group_ids": None, "toke
 async def test_configuration_and_roles(server, microsoft):  # noqa: F811
     report = await adopt_mount(server, "azure", {"config": CONFIG, "role/r": ROLE}, table="auth")
     assert not report.left
-    shown = (await server.call("read", "auth/azure/config")).data
-    assert (shown["root_password_ttl"], shown["retry_delay"]) == (4380 * 3600, 5 * 10**9)
+    data = (await server.call("read", "auth/azure/config")).data
+    assert (data["root_password_ttl"], data["retry_delay"]) == (4380 * 3600, 5 * 10**9)
     engine = server.tenant.router.get("auth/azure/").engine
-    assert (await engine.context.system.transact(engine.config)).client_secret == "s3cret"  # of a rotation
+    assert (await engine.context.system.transact(engine.config)).client_secret == "s3cret"  # from a pending rotation
     endpoints = dict.fromkeys(("login_endpoint", "management_endpoint", "graph_endpoint"), microsoft.address)
     await server.call("update", "auth/azure/config", {"client_secret": "s3cret", **endpoints})
     server.clock.advance(time.time() - server.clock.time())

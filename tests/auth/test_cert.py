@@ -1,4 +1,4 @@
-"""Logins with TLS certificates: which fit an entry, which were revoked, and who may renew a token."""
+"""TLS certificate logins: matching of entries, revocation, and token renewal."""
 
 from __future__ import annotations
 
@@ -36,15 +36,17 @@ PEM, DER = serialization.Encoding.PEM, serialization.Encoding.DER
 
 
 class Identity:
-    """A key and its certificate, signed by ``issuer`` or by itself. ``name``: its common name, or several with slashes
-    between them. ``depth``: how many CAs can be below this one."""
+    """A key and its certificate, signed by ``issuer`` or self-signed.
+
+    ``name`` is the common name, or several separated by slashes. ``depth`` is the path length constraint of a CA.
+    """
 
     def __init__(
         self, name, issuer=None, *, ca=False, depth=None, units=(), organization="", names=(), extensions=(),
         critical=(), hours=24, key=None, serial=None,
     ) -> None:  # fmt: skip
         self.key = key or ec.generate_private_key(ec.SECP256R1())
-        attributes = [x509.NameAttribute(NameOID.COMMON_NAME, each) for each in name.split("/")]
+        attributes = [x509.NameAttribute(NameOID.COMMON_NAME, part) for part in name.split("/")]
         attributes += [x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit) for unit in units]
         if organization:
             attributes.append(x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization))
@@ -63,8 +65,8 @@ class Identity:
             builder = builder.add_extension(extension, critical=False)
         for extension in critical:
             builder = builder.add_extension(extension, critical=True)
-        own_hash = isinstance(signer.key, ed25519.Ed25519PrivateKey)
-        self.certificate = builder.sign(signer.key, None if own_hash else hashes.SHA256())
+        is_ed25519 = isinstance(signer.key, ed25519.Ed25519PrivateKey)
+        self.certificate = builder.sign(signer.key, None if is_ed25519 else hashes.SHA256())
         self.pem = self.certificate.public_bytes(PEM).decode()
         self.der = self.certificate.public_bytes(DER)
 
@@ -80,18 +82,18 @@ WEB = Identity(
 
 @pytest.fixture
 async def server():
-    made = await Server().start()
-    made.clock.advance(NOW.timestamp() - made.clock.time())
-    await made.call("update", "sys/auth/cert", {"type": "cert"})
-    await made.call("update", AT + "certs/web", {"certificate": CA.pem, "policies": "p"})
-    yield made
-    await made.seal()
+    server = await Server().start()
+    server.clock.advance(NOW.timestamp() - server.clock.time())
+    await server.call("update", "sys/auth/cert", {"type": "cert"})
+    await server.call("update", AT + "certs/web", {"certificate": CA.pem, "policies": "p"})
+    yield server
+    await server.seal()
 
 
-async def login(server, who=WEB, *between, **data):
-    """``between``: intermediate CAs whose certificates the client sends too."""
-    sent = tuple(each.der for each in (who, *between) if each)
-    return (await server.call("update", AT + "login", data, token="", peer_certificates=sent)).auth
+async def login(server, client=WEB, *intermediates, **data):
+    """Log in with the certificate of ``client``, sent together with those of ``intermediates``."""
+    chain = tuple(identity.der for identity in (client, *intermediates) if identity)
+    return (await server.call("update", AT + "login", data, token="", peer_certificates=chain)).auth
 
 
 @pytest.mark.parametrize("text", [b64encode(CA.der).decode(), "\n".join(CA.pem.splitlines()[1:-1]) + "\n"])
@@ -119,7 +121,7 @@ async def test_a_quota_for_an_entry_counts_logins_that_do_not_name_it(server):
             await login(server, **data)
 
 
-@pytest.mark.parametrize(("who", "problem"), [
+@pytest.mark.parametrize(("client", "problem"), [
     (None, "no client certificate found"),
     (Identity("web", OTHER), "invalid certificate or no client certificate supplied"),
     (Identity("web", CA, hours=-1), "invalid certificate or no client certificate supplied"),
@@ -132,25 +134,25 @@ async def test_a_quota_for_an_entry_counts_logins_that_do_not_name_it(server):
       for oid, value in ((ExtensionOID.SUBJECT_ALTERNATIVE_NAME, "3004a3020500"), (ExtensionOID.KEY_USAGE, "3000"),
                          (ExtensionOID.TLS_FEATURE, "3000"))),
 ])  # fmt: skip
-async def test_strangers_are_refused(server, who, problem):
+async def test_strangers_are_refused(server, client, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await login(server, who)
+        await login(server, client)
 
 
 @pytest.mark.parametrize("signs", [True, False])
 async def test_only_keys_for_signing_certificates_sign_those_of_clients(server, signs):
     usage = x509.KeyUsage(False, False, False, False, False, signs, True, False, False)
-    below = Identity("below", CA, ca=True, extensions=[usage])
+    intermediate = Identity("below", CA, ca=True, extensions=[usage])
     with contextlib.nullcontext() if signs else pytest.raises(InvalidRequest, match="invalid certificate"):
-        await login(server, Identity("web", below), below)
+        await login(server, Identity("web", intermediate), intermediate)
 
 
 @pytest.mark.parametrize("key", [None, ed25519.Ed25519PrivateKey.generate()])
 async def test_a_ca_for_servers_signs_no_certificates_of_clients(server, key):
     for purpose, allowed in ((ExtendedKeyUsageOID.CLIENT_AUTH, True), (ExtendedKeyUsageOID.SERVER_AUTH, False)):
-        below = Identity("below", CA, ca=True, extensions=[x509.ExtendedKeyUsage([purpose])], key=key)
+        intermediate = Identity("below", CA, ca=True, extensions=[x509.ExtendedKeyUsage([purpose])], key=key)
         with contextlib.nullcontext() if allowed else pytest.raises(InvalidRequest, match="invalid certificate"):
-            await login(server, Identity("web", below), below)
+            await login(server, Identity("web", intermediate), intermediate)
 
 
 @pytest.mark.parametrize(("limit", "allowed", "refused"), [
@@ -161,14 +163,14 @@ async def test_a_ca_for_servers_signs_no_certificates_of_clients(server, key):
 async def test_a_ca_signs_only_names_that_its_constraints_allow(server, limit, allowed, refused):
     house = Identity("house", ca=True, extensions=[x509.NameConstraints([limit], None)])
     await server.call("update", AT + "certs/web", {"certificate": house.pem})
-    below = Identity("below", house, ca=True)
-    await login(server, Identity("web", below, names=[allowed]), below)
+    intermediate = Identity("below", house, ca=True)
+    await login(server, Identity("web", intermediate, names=[allowed]), intermediate)
     with pytest.raises(InvalidRequest, match="invalid certificate"):
-        await login(server, Identity("web", below, names=[allowed, refused]), below)
+        await login(server, Identity("web", intermediate, names=[allowed, refused]), intermediate)
 
 
 async def test_of_several_common_names_only_the_last_counts(server):
-    """Whoever may log in as web must not become the boss."""
+    """A client that may log in as "web" must not be able to become "boss"."""
     await server.call("update", AT + "certs/web", {"allowed_common_names": "web"})
     assert (await login(server, Identity("boss/web", CA)))["metadata"]["common_name"] == "web"
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
@@ -209,7 +211,7 @@ async def test_what_an_entry_asks_of_a_certificate(server, values, allowed):
 
 @pytest.mark.parametrize("value", [",", " ", [""]])
 async def test_a_condition_that_is_empty_by_accident_is_refused(server, value):
-    """Such as ``allowed_common_names="$FIRST,$SECOND"`` without these variables: it would let everybody in."""
+    """For example, ``allowed_common_names="$FIRST,$SECOND"`` with unset variables would allow every client."""
     with pytest.raises(InvalidRequest, match="only empty items"):
         await server.call("update", AT + "certs/web", {"allowed_common_names": value})
 
@@ -220,18 +222,20 @@ async def test_the_oldest_name_of_a_lifetime_counts_too(server):
 
 
 async def test_intermediate_cas_that_the_client_sends(server):
-    between, last = Identity("between", CA, ca=True), Identity("last", CA)
-    client = Identity("x", between)
+    intermediate, last = Identity("between", CA, ca=True), Identity("last", CA)
+    client = Identity("x", intermediate)
     with pytest.raises(InvalidRequest, match="invalid certificate"):
         await login(server, client)
-    token = (await login(server, client, between))["client_token"]
-    await server.call("update", "auth/token/renew-self", {}, token=token, peer_certificates=(client.der, between.der))
+    token = (await login(server, client, intermediate))["client_token"]
+    await server.call(
+        "update", "auth/token/renew-self", {}, token=token, peer_certificates=(client.der, intermediate.der)
+    )
     for not_a_ca in (last, Identity("between", OTHER, ca=True)):
         with pytest.raises(InvalidRequest, match="invalid certificate"):
             await login(server, Identity("x", not_a_ca), not_a_ca)
-    await server.call("update", AT + "crls/house", {"crl": revocation_list(between).public_bytes(PEM).decode()})
+    await server.call("update", AT + "crls/house", {"crl": revocation_list(intermediate).public_bytes(PEM).decode()})
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
-        await login(server, client, between)
+        await login(server, client, intermediate)
 
 
 def with_ed25519(name, issuer=None, **more):
@@ -241,16 +245,16 @@ def with_ed25519(name, issuer=None, **more):
 async def test_intermediate_cas_with_ed25519(server):
     house = with_ed25519("house", ca=True, depth=2)
     await server.call("update", AT + "certs/web", {"certificate": house.pem})
-    between = Identity("between", house, ca=True)
-    last = with_ed25519("last", between, ca=True, depth=0)
+    intermediate = Identity("between", house, ca=True)
+    last = with_ed25519("last", intermediate, ca=True, depth=0)
     client = Identity("web", last)
-    await login(server, client, between, last)
-    await login(server, client, last, OTHER, between)
+    await login(server, client, intermediate, last)
+    await login(server, client, last, OTHER, intermediate)
     too_deep = Identity("deeper", last, ca=True)
     unknown = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), b"")
     for wrong in (
-        [client, last], [client, between], [client], [Identity("web", too_deep), too_deep, last, between],
-        *([Identity("web", each), each] for each in (
+        [client, last], [client, intermediate], [client], [Identity("web", too_deep), too_deep, last, intermediate],
+        *([Identity("web", identity), identity] for identity in (
             Identity("old", house, ca=True, hours=-1), Identity("client", house),
             Identity("between", with_ed25519("house", ca=True), ca=True),
             Identity("odd", house, ca=True, critical=[unknown]),
@@ -286,9 +290,9 @@ async def test_ed25519(server):
             await login(server, other)
 
 
-def of_version(number, who, issuer):
-    """Return a certificate like that of ``who``, but of another version and without extensions."""
-    certificate = asn1crypto.x509.Certificate.load(who.der)
+def of_version(number, client, issuer):
+    """Return a copy of the certificate of ``client`` with another X.509 version and no extensions."""
+    certificate = asn1crypto.x509.Certificate.load(client.der)
     certificate["tbs_certificate"]["version"] = number
     del certificate["tbs_certificate"]["extensions"]
     signed = certificate["tbs_certificate"].dump(force=True)
@@ -297,7 +301,7 @@ def of_version(number, who, issuer):
 
 
 async def test_certificates_of_version_1(server):
-    """``openssl x509 -req`` creates them, if nobody asks for extensions."""
+    """``openssl x509 -req`` creates them unless extensions are requested."""
     assert (await login(server, of_version("v1", WEB, CA)))["metadata"]["common_name"] == "web"
     for wrong in (
         of_version("v1", WEB, OTHER), of_version("v2", WEB, CA), of_version("v1", Identity("web", CA, hours=-1), CA),
@@ -310,13 +314,13 @@ async def test_certificates_of_version_1(server):
 
 
 async def test_one_of_several_entries(server):
-    """Also a certificate itself instead of its CA, and an intermediate one."""
-    between = Identity("between", OTHER, ca=True)
+    """An entry can hold a leaf certificate or an intermediate CA as well as a root CA."""
+    intermediate = Identity("between", OTHER, ca=True)
     await server.call("update", AT + "certs/one", {"certificate": WEB.pem, "policies": "q", "display_name": "shown"})
-    await server.call("update", AT + "certs/two", {"certificate": between.pem + OTHER.pem, "policies": "r"})
+    await server.call("update", AT + "certs/two", {"certificate": intermediate.pem + OTHER.pem, "policies": "r"})
     assert (await login(server))["token_policies"] == ("default", "q")
     assert (await login(server, name="web"))["token_policies"] == ("default", "p")
-    assert (await login(server, Identity("x", between)))["token_policies"] == ("default", "r")
+    assert (await login(server, Identity("x", intermediate)))["token_policies"] == ("default", "r")
     with pytest.raises(InvalidRequest, match="invalid certificate"):
         await login(server, name="none")
 
@@ -328,7 +332,7 @@ async def test_an_entry_for_the_certificate_itself_comes_before_those_for_its_ca
 
 
 async def test_a_client_whose_entry_has_its_whole_chain_lets_no_others_in(server):
-    """Such as the ``fullchain.pem`` of many tools."""
+    """Many tools write such a chain to ``fullchain.pem``."""
     await server.call("update", AT + "certs/web", {"certificate": WEB.pem + CA.pem})
     await login(server)
     with pytest.raises(InvalidRequest, match="invalid certificate"):
@@ -359,7 +363,7 @@ async def test_the_key_of_a_trusted_leaf_does_not_log_in_under_another_name(serv
 
 
 async def test_metadata_from_extensions(server):
-    """Only texts are shown, and can be compared as such."""
+    """Only string values are included in the metadata."""
     await server.call("update", AT + "certs/web", {"allowed_metadata_extensions": "1.2.3.4,2.5.29.14"})
     metadata = (await login(server))["metadata"]
     assert (metadata["1-2-3-4"], metadata["2-5-29-14"]) == ("blue1", "")
@@ -369,10 +373,10 @@ async def test_metadata_from_extensions(server):
 async def test_long_extensions(server, size):
     text = "a" * size
     value = asn1.encode_der(asn1.IA5String(text))
-    who = Identity("web", CA, extensions=[x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), value)])
+    client = Identity("web", CA, extensions=[x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), value)])
     entry = {"required_extensions": f"1.2.3.4:{text}", "allowed_metadata_extensions": "1.2.3.4"}
     await server.call("update", AT + "certs/web", entry)
-    assert (await login(server, who))["metadata"]["1-2-3-4"] == text
+    assert (await login(server, client))["metadata"]["1-2-3-4"] == text
 
 
 async def test_addresses(server):
@@ -381,10 +385,10 @@ async def test_addresses(server):
         await login(server)
 
 
-def revocation_list(*who, ends=24) -> x509.CertificateRevocationList:
+def revocation_list(*identities, ends=24) -> x509.CertificateRevocationList:
     builder = x509.CertificateRevocationListBuilder().issuer_name(CA.name).last_update(NOW - HOUR)
-    for each in who:
-        revoked = x509.RevokedCertificateBuilder().serial_number(each.certificate.serial_number)
+    for identity in identities:
+        revoked = x509.RevokedCertificateBuilder().serial_number(identity.certificate.serial_number)
         builder = builder.add_revoked_certificate(revoked.revocation_date(NOW - HOUR).build())
     return builder.next_update(NOW + ends * HOUR).sign(CA.key, hashes.SHA256())
 
@@ -404,19 +408,19 @@ async def test_a_revoked_certificate(server):
 
 
 async def test_several_revocation_lists_in_a_file(server):
-    lists = "".join(revocation_list(each).public_bytes(PEM).decode() for each in (OTHER, WEB))
+    lists = "".join(revocation_list(identity).public_bytes(PEM).decode() for identity in (OTHER, WEB))
     await server.call("update", AT + "crls/all", {"crl": lists})
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server)
 
 
 async def test_a_revoked_intermediate_ca(server):
-    between = Identity("between", CA, ca=True)
-    await server.call("update", AT + "certs/web", {"certificate": between.pem + CA.pem})
-    await login(server, Identity("x", between))
-    await server.call("update", AT + "crls/house", {"crl": revocation_list(between).public_bytes(PEM).decode()})
+    intermediate = Identity("between", CA, ca=True)
+    await server.call("update", AT + "certs/web", {"certificate": intermediate.pem + CA.pem})
+    await login(server, Identity("x", intermediate))
+    await server.call("update", AT + "crls/house", {"crl": revocation_list(intermediate).public_bytes(PEM).decode()})
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
-        await login(server, Identity("x", between))
+        await login(server, Identity("x", intermediate))
 
 
 def published(body: bytes, kind="application/pkix-crl") -> bytes:
@@ -426,8 +430,8 @@ def published(body: bytes, kind="application/pkix-crl") -> bytes:
 
 @pytest.fixture(scope="module")
 def places():
-    """Where a revocation list is, and two OCSP servers: one says that WEB is good, the other that it was revoked."""
-    answers = []
+    """The URLs of a CRL and of two OCSP responders: one reports WEB as good, the other as revoked."""
+    responses = []
     for status in (ocsp.OCSPCertStatus.GOOD, ocsp.OCSPCertStatus.REVOKED):
         revoked = status is ocsp.OCSPCertStatus.REVOKED
         builder = ocsp.OCSPResponseBuilder().add_response(
@@ -435,11 +439,11 @@ def places():
             NOW - HOUR if revoked else None, None,
         )  # fmt: skip
         response = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, CA.certificate).sign(CA.key, hashes.SHA256())
-        answers.append(published(response.public_bytes(DER), "application/ocsp-response"))
+        responses.append(published(response.public_bytes(DER), "application/ocsp-response"))
     with (
         answering(published(revocation_list(WEB).public_bytes(DER))) as crl,
-        answering(answers[0]) as good,
-        answering(answers[1]) as bad,
+        answering(responses[0]) as good,
+        answering(responses[1]) as bad,
     ):
         yield f"http://{crl}/", f"http://{good}/", f"http://{bad}/"
 
@@ -452,16 +456,16 @@ async def test_a_list_that_is_published(server, places):
 
 @pytest.fixture
 def list_without_end():
-    """Where a list is that does not say when the next one comes, and who is on it."""
+    """The URL of a CRL without a nextUpdate field, and the list of the identities that it revokes."""
     revoked = []
 
-    def answer(request, body):
-        found = asn1crypto.crl.CertificateList.load(revocation_list(*revoked).public_bytes(DER))
-        del found["tbs_cert_list"]["next_update"]
-        return found.dump(force=True)
+    def handle(request, body):
+        crl = asn1crypto.crl.CertificateList.load(revocation_list(*revoked).public_bytes(DER))
+        del crl["tbs_cert_list"]["next_update"]
+        return crl.dump(force=True)
 
-    with serving(answer) as place:
-        yield f"http://{place}/", revoked
+    with serving(handle) as address:
+        yield f"http://{address}/", revoked
 
 
 async def test_a_list_without_a_next_update_may_always_have_one(server, list_without_end):
@@ -501,12 +505,12 @@ async def test_a_list_is_parsed_while_the_server_goes_on(server, places, monkeyp
 
 
 async def test_who_is_on_a_new_list_stays_refused(server, places, monkeypatch):
-    """Also after the login that fetched the list, and during it."""
+    """This applies both during and after the login that fetched the CRL."""
     with monkeypatch.context() as patched:
         patched.setattr(crls, "_parsed", lambda raw, url: crls.Crl(frozenset(), url, 1.0))
         await server.call("update", AT + "crls/house", {"url": places[0]})
-    for found in await asyncio.gather(login(server), login(server), return_exceptions=True):
-        assert "no chain matching all constraints" in str(found)
+    for result in await asyncio.gather(login(server), login(server), return_exceptions=True):
+        assert "no chain matching all constraints" in str(result)
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server)
 
@@ -528,7 +532,7 @@ async def test_ocsp(server, places):
     await login(server)
     server.clock.advance(1)
     await server.call("update", AT + "certs/web", {"ocsp_servers_override": f"http://{NOWHERE}/"})
-    await login(server)  # the answer is still good
+    await login(server)  # the cached response is still valid
     with pytest.raises(InvalidRequest, match="no OCSP server says"):
         await login(server, Identity("new", CA))
     await server.call("update", AT + "certs/web", {"ocsp_fail_open": True})
@@ -540,12 +544,12 @@ async def test_ocsp(server, places):
             await login(server)
     server.clock.advance(7200)
     await server.call("update", AT + "certs/web", {"ocsp_fail_open": False, "ocsp_servers_override": [good, bad]})
-    with pytest.raises(InvalidRequest, match="no OCSP server says"):  # both answers have expired
+    with pytest.raises(InvalidRequest, match="no OCSP server says"):  # both responses have expired
         await login(server)
 
 
 async def test_ocsp_for_the_only_certificate_of_an_entry(server, places):
-    """The chain has no CA then, whose name an OCSP server needs."""
+    """The chain then contains no CA, but an OCSP request needs the issuer's name."""
     _, good, _ = places
     entry = {"certificate": WEB.pem, "ocsp_enabled": True, "ocsp_servers_override": f"http://{NOWHERE}/"}
     await server.call("update", AT + "certs/web", entry)
@@ -560,17 +564,17 @@ async def test_ocsp_for_the_only_certificate_of_an_entry(server, places):
     await login(server)
     await server.call("update", AT + "certs/web", {"certificate": WEB.pem + CA.pem, "ocsp_fail_open": False})
     await login(server)
-    alone = Identity("alone")  # signed by itself
+    alone = Identity("alone")  # self-signed
     await server.call("update", AT + "certs/web", {"certificate": alone.pem, "ocsp_fail_open": False})
     await login(server, alone)
 
 
 @pytest.fixture
 def changing():
-    """An OCSP server whose answers do not say when the next one comes, and the status that it gives for WEB."""
+    """An OCSP responder that omits nextUpdate, and a one-element list with the status that it reports for WEB."""
     current = [ocsp.OCSPCertStatus.GOOD]
 
-    def answer(request, body):
+    def handle(request, body):
         revoked = NOW - HOUR if current[0] is ocsp.OCSPCertStatus.REVOKED else None
         builder = ocsp.OCSPResponseBuilder().add_response(
             WEB.certificate, CA.certificate, hashes.SHA1(), current[0], NOW - HOUR, None, revoked, None
@@ -578,8 +582,8 @@ def changing():
         builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, CA.certificate)
         return builder.sign(CA.key, hashes.SHA256()).public_bytes(DER)
 
-    with serving(answer) as place:
-        yield f"http://{place}/", current
+    with serving(handle) as address:
+        yield f"http://{address}/", current
 
 
 async def test_an_ocsp_answer_without_a_next_update_is_used_once(server, changing):
@@ -606,8 +610,8 @@ def edwards():
         None,
     )  # fmt: skip
     response = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, EDWARDS.certificate).sign(EDWARDS.key, None)
-    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as place:
-        yield f"http://{place}/"
+    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as address:
+        yield f"http://{address}/"
 
 
 async def test_ocsp_with_an_ed25519_key(server, edwards):
@@ -621,7 +625,7 @@ OCSP_SIGNING = ExtendedKeyUsageOID.OCSP_SIGNING
 
 @pytest.fixture(params=[(OCSP_SIGNING, 24), (ExtendedKeyUsageOID.SERVER_AUTH, 24), (OCSP_SIGNING, -2)])
 def delegated(request):
-    """A server whose answers are signed with a certificate of the CA for a purpose and lifetime, with a chain."""
+    """An OCSP responder with a delegated signing certificate. Yields its URL and whether that signer is authorized."""
     purpose, hours = request.param
     signer = Identity("ocsp", CA, extensions=[x509.ExtendedKeyUsage([purpose])], hours=hours)
     builder = ocsp.OCSPResponseBuilder().add_response(
@@ -629,13 +633,13 @@ def delegated(request):
     )
     builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)
     response = builder.certificates([OTHER.certificate, signer.certificate]).sign(signer.key, hashes.SHA256())
-    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as place:
-        yield f"http://{place}/", purpose == OCSP_SIGNING and hours > 0
+    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as address:
+        yield f"http://{address}/", purpose == OCSP_SIGNING and hours > 0
 
 
 async def test_a_ca_can_authorize_another_signer_of_ocsp_answers(server, delegated):
-    place, is_authorized = delegated
-    entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": place}
+    address, is_authorized = delegated
+    entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": address}
     await server.call("update", AT + "certs/web", entry)
     if is_authorized:
         await login(server)
@@ -649,13 +653,13 @@ SECOND = Identity("web", CA)
 
 @pytest.fixture
 def foreign():
-    """An OCSP server that says of two certificates at once that they are good, but is of another CA."""
-    with answering(published(several_answers(OTHER, SECOND, WEB), "application/ocsp-response")) as place:
-        yield f"http://{place}/"
+    """An OCSP responder of another CA that reports two certificates as good in one response."""
+    with answering(published(several_answers(OTHER, SECOND, WEB), "application/ocsp-response")) as address:
+        yield f"http://{address}/"
 
 
 async def test_an_ocsp_answer_counts_where_its_signer_is_trusted(server, foreign):
-    server.clock.advance(time.time() - server.clock.time())  # openssl dates its answer by the real time
+    server.clock.advance(time.time() - server.clock.time())  # openssl dates its response with the real time
     entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": foreign}
     await server.call(
         "update", AT + "certs/web", entry | {"ocsp_ca_certificates": b64encode(OTHER.pem.encode()).decode()}
@@ -669,24 +673,45 @@ async def test_an_ocsp_answer_counts_where_its_signer_is_trusted(server, foreign
         await login(server)
 
 
-def several_answers(signer, *who) -> bytes:
-    """The answer of ``openssl ocsp`` that all of these are good; the library makes answers about one only."""
-    with tempfile.TemporaryDirectory() as folder:
-        place = Path(folder)
+def several_answers(signer, *identities) -> bytes:
+    """Return an OCSP response that reports all ``identities`` as good.
+
+    It runs ``openssl ocsp`` because the cryptography library can build responses for only one certificate.
+    """
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory)
         key = signer.key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-        (place / "signer.pem").write_bytes(key + signer.pem.encode())
-        (place / "ca.pem").write_text(CA.pem)
-        serials = [each.certificate.serial_number for each in who]
-        (place / "index.txt").write_text(
-            "".join(f"V\t491231235959Z\t\t{each:X}\tunknown\t/CN={each}\n" for each in serials)
+        (path / "signer.pem").write_bytes(key + signer.pem.encode())
+        (path / "ca.pem").write_text(CA.pem)
+        serials = [identity.certificate.serial_number for identity in identities]
+        (path / "index.txt").write_text(
+            "".join(f"V\t491231235959Z\t\t{serial:X}\tunknown\t/CN={serial}\n" for serial in serials)
         )
-        asked = [part for each in serials for part in ("-serial", str(each))]
+        serial_arguments = [part for serial in serials for part in ("-serial", str(serial))]
         subprocess.run(
-            ["openssl", "ocsp", "-index", "index.txt", "-CA", "ca.pem", "-issuer", "ca.pem", *asked, "-ndays", "1",
-             "-rsigner", "signer.pem", "-respout", "answer", "-no_nonce"],
-            cwd=folder, check=True, capture_output=True,
-        )  # fmt: skip
-        return (place / "answer").read_bytes()
+            [
+                "openssl",
+                "ocsp",
+                "-index",
+                "index.txt",
+                "-CA",
+                "ca.pem",
+                "-issuer",
+                "ca.pem",
+                *serial_arguments,
+                "-ndays",
+                "1",
+                "-rsigner",
+                "signer.pem",
+                "-respout",
+                "answer",
+                "-no_nonce",
+            ],
+            cwd=directory,
+            check=True,
+            capture_output=True,
+        )
+        return (path / "answer").read_bytes()
 
 
 @pytest.mark.advisory("HCSEC-2024-07", "CVE-2024-2660")
@@ -721,15 +746,15 @@ async def test_a_forged_ocsp_response_is_rejected(server, forged_ocsp):
 
 @pytest.mark.advisory("CVE-2026-39388")
 async def test_a_token_is_renewed_with_the_certificate_it_was_issued_for(server):
-    async def renew(token, who):
-        data = {"token": token, "peer_certificates": (who.der,) if who else ()}
+    async def renew(token, client):
+        data = {"token": token, "peer_certificates": (client.der,) if client else ()}
         return await server.call("update", "auth/token/renew-self", {}, **data)
 
     token = (await login(server))["client_token"]
     await renew(token, WEB)
-    for who, problem in ((None, "no client certificate"), (Identity("web", CA), "belongs to another certificate")):
+    for client, problem in ((None, "no client certificate"), (Identity("web", CA), "belongs to another certificate")):
         with pytest.raises(InvalidRequest, match=problem):
-            await renew(token, who)
+            await renew(token, client)
     await server.call("update", AT + "config", {"disable_binding": True})
     await server.call("update", AT + "config", {"enable_identity_alias_metadata": True})  # the other setting stays
     await renew(token, None)

@@ -1,4 +1,4 @@
-"""Clients of Vault and OpenBao log in with the same certificates."""
+"""Clients log in with the same certificates after a migration from Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ ENTRY = {"Name": "web", "Certificate": CA.pem, "DisplayName": "web", "AllowedCom
 
 
 def certificate(name: str, *extensions: x509.ExtensionType) -> x509.Certificate:
-    """A certificate of CA that has no other extensions than these."""
+    """Return a certificate issued by CA that has only the given extensions."""
     key = ec.generate_private_key(ec.SECP256R1()).public_key()
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     builder = x509.CertificateBuilder().subject_name(subject).issuer_name(CA.name).public_key(key)
     builder = builder.serial_number(x509.random_serial_number()).not_valid_before(NOW).not_valid_after(NOW + HOUR)
-    for each in extensions:
-        builder = builder.add_extension(each, critical=False)
+    for extension in extensions:
+        builder = builder.add_extension(extension, critical=False)
     return builder.sign(CA.key, hashes.SHA256())
 
 
-async def login(server, who):
-    return (await server.call("update", "auth/cert/login", {}, token="", peer_certificates=(who.der,))).auth
+async def login(server, client):
+    return (await server.call("update", "auth/cert/login", {}, token="", peer_certificates=(client.der,))).auth
 
 
 async def test_certificates_log_in_unless_they_were_revoked(server):
@@ -45,23 +45,23 @@ async def test_certificates_log_in_unless_they_were_revoked(server):
     server.clock.advance(NOW.timestamp() - server.clock.time())
     auth = await login(server, good)
     assert (auth["policies"], auth["lease_duration"]) == (("app", "default"), 60)
-    for who in (revoked, Identity("other", CA)):
+    for client in (revoked, Identity("other", CA)):
         with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
-            await login(server, who)
+            await login(server, client)
     assert (await server.call("read", "auth/cert/crls/far")).data["cdp"] == {"url": "http://127.0.0.1:1/"}
 
 
 @pytest.mark.parametrize("key_id", [b"id", b""])
 async def test_only_the_certificate_of_the_login_renews_a_token(server, key_id):
-    authority = x509.AuthorityKeyIdentifier(b"house", None, None)
-    web = certificate("web", authority, *([x509.SubjectKeyIdentifier(key_id)] if key_id else []))
-    other = certificate("web", authority, *([x509.SubjectKeyIdentifier(b"other")] if key_id else []))
+    authority_key_id = x509.AuthorityKeyIdentifier(b"house", None, None)
+    web = certificate("web", authority_key_id, *([x509.SubjectKeyIdentifier(key_id)] if key_id else []))
+    other = certificate("web", authority_key_id, *([x509.SubjectKeyIdentifier(b"other")] if key_id else []))
     internal = {"subject_key_id": b64encode(key_id).decode(), "authority_key_id": b64encode(b"house").decode()}
     meta = {"cert_name": "web", "serial_number": str(web.serial_number)}
     await adopt_mount(server, "cert", {"cert/web": ENTRY}, table="auth")
     server.clock.advance(NOW.timestamp() + 60 - server.clock.time())
-    shown = {"peer_certificates": (web.public_bytes(DER),)}
-    assert (await renew(server, "cert", internal, meta, ["app"], **shown)).ttl == 60
+    request_fields = {"peer_certificates": (web.public_bytes(DER),)}
+    assert (await renew(server, "cert", internal, meta, ["app"], **request_fields)).ttl == 60
     with pytest.raises(InvalidRequest, match="belongs to another certificate"):
         await renew(server, "cert", internal, meta, ["app"], peer_certificates=(other.public_bytes(DER),))
 
@@ -69,8 +69,8 @@ async def test_only_the_certificate_of_the_login_renews_a_token(server, key_id):
 async def test_the_settings(server):
     config = {"disable_binding": True, "enable_identity_alias_metadata": False, "ocsp_cache_size": 0}
     await adopt_mount(server, "cert", {"config": config, "cert/web": ENTRY}, table="auth")
-    shown = (await server.call("read", "auth/cert/config")).data
-    assert shown == {
+    data = (await server.call("read", "auth/cert/config")).data
+    assert data == {
         "disable_binding": True, "enable_identity_alias_metadata": False, "ocsp_cache_size": 100,
         "enable_metadata_on_failures": False, "role_cache_size": 0,
     }  # fmt: skip

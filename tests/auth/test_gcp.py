@@ -24,19 +24,19 @@ AT = "auth/gcp/"
 
 @pytest.fixture(scope="module")
 def cloud():
-    with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as made:
-        yield made
+    with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as mock:
+        yield mock
 
 
 @pytest.fixture
 async def server(cloud):
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())
-    await made.call("update", "sys/auth/gcp", {"type": "gcp"})
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())
+    await server.call("update", "sys/auth/gcp", {"type": "gcp"})
     endpoints = dict.fromkeys(("api", "iam", "crm", "compute"), cloud.address)
-    await made.call("update", AT + "config", {"credentials": cloud.credentials(), "custom_endpoint": endpoints})
-    yield made
-    await made.seal()
+    await server.call("update", AT + "config", {"credentials": cloud.credentials(), "custom_endpoint": endpoints})
+    yield server
+    await server.seal()
 
 
 async def role(server, **settings):
@@ -70,7 +70,7 @@ async def test_a_service_account_logs_in_and_is_known_again(server, cloud):
     ({"aud": ["vault/r", "vault/other"]}, "must end in"),
     ({"exp": 1_700_000_000}, "JWT is expired"),
     ({"exp": 4_000_000_000}, "JWT must expire in 60 minutes"),
-    ({"exp": lambda: time.time() + 3000}, "expire within 900 seconds"),  # not from when the tests were collected
+    ({"exp": lambda: time.time() + 3000}, "expire within 900 seconds"),  # evaluated at run time, not at collection
     ({"sub": "../../x"}, "expected JWT to have 'sub' claim"),
     ({"sub": SERVER}, "the keys of the issuer cannot be fetched"),
     ({"key": RSA}, "no known key successfully validated the token signature"),
@@ -79,7 +79,9 @@ async def test_a_service_account_logs_in_and_is_known_again(server, cloud):
 async def test_tokens_that_are_refused(server, cloud, claims, problem):
     await role(server, type="iam", bound_service_accounts="*")
     with pytest.raises(InvalidRequest, match=problem):
-        await login(server, cloud.signed(**{name: each() if callable(each) else each for name, each in claims.items()}))
+        await login(
+            server, cloud.signed(**{name: value() if callable(value) else value for name, value in claims.items()})
+        )
 
 
 async def test_a_login_waits_until_google_has_time(server, cloud):
@@ -98,7 +100,7 @@ async def test_the_service_account_of_the_server_asks_google(server, cloud, monk
 
 
 async def test_a_token_of_a_client_whose_clock_is_ahead(server, cloud):
-    """Clients let their tokens expire after exactly the longest time that a role allows."""
+    """Clients set the expiry of their JWTs to exactly the maximum that a role allows."""
     await role(server, type="iam", bound_service_accounts=WEB)
     assert await login(server, cloud.signed(exp=int(server.clock.time()) + 900 + 50))
 
@@ -149,9 +151,9 @@ async def test_which_instances_a_role_allows(server, cloud, settings, instance, 
 
 
 async def test_the_configuration(server, cloud):
-    shown = (await server.call("read", AT + "config")).data
-    assert (shown["client_email"], shown["private_key_id"]) == (SERVER, "first")
-    assert not {"credentials", "private_key"} & shown.keys()
+    data = (await server.call("read", AT + "config")).data
+    assert (data["client_email"], data["private_key_id"]) == (SERVER, "first")
+    assert not {"credentials", "private_key"} & data.keys()
     for wrong, problem in (
         ({"credentials": "{}"}, "must be the JSON key of a service account"),
         ({"custom_endpoint": {"sts": "https://x"}}, "custom_endpoint has only api, iam, crm, compute"),
@@ -162,14 +164,14 @@ async def test_the_configuration(server, cloud):
 
 
 async def test_endpoints_are_shown_as_written_and_changed_one_by_one(server, cloud):
-    """As Terraform needs them: it writes only those that have changed."""
-    for changed, shown in (
+    """Terraform depends on this: it writes only the endpoints that have changed."""
+    for changed, expected in (
         ({"api": "", "iam": "", "compute": ""}, {"crm": cloud.address}),
         ({"iam": "iam.googleapis.com/"}, {"crm": cloud.address, "iam": "iam.googleapis.com/"}),
         (dict.fromkeys(("crm", "iam"), ""), None),
     ):
         await server.call("update", AT + "config", {"custom_endpoint": changed})
-        assert (await server.call("read", AT + "config")).data.get("custom_endpoint") == shown
+        assert (await server.call("read", AT + "config")).data.get("custom_endpoint") == expected
     moved = await server.call("update", AT + "config", {"custom_endpoint": {"api": "elsewhere.example"}})
     assert moved.warnings == ["custom_endpoint has changed: requests there now use the stored credentials"]
     with pytest.raises(InvalidRequest, match="is not a URL"):
@@ -185,9 +187,10 @@ async def test_a_role_without_labels_shows_none(server):
 async def test_labels_are_edited(server):
     await role(server, type="gce", bound_labels="env:prod,tier:web")
     await server.call("update", AT + "role/r/labels", {"add": "env:test", "remove": "tier"})
-    shown = (await server.call("read", AT + "role/r")).data
-    assert shown["bound_labels"] == {"env": "test"}
-    await server.call("update", AT + "role/r", {"bound_labels": shown["bound_labels"]})  # as it is shown
+    data = (await server.call("read", AT + "role/r")).data
+    assert data["bound_labels"] == {"env": "test"}
+    # in the format that a read returns
+    await server.call("update", AT + "role/r", {"bound_labels": data["bound_labels"]})
     assert (await server.call("read", AT + "role/r")).data["bound_labels"] == {"env": "test"}
     assert (await server.call("list", AT + "roles")).data == {"keys": ["r"]}
 
@@ -208,10 +211,10 @@ async def test_roles_that_make_no_sense_are_refused(server, settings, problem):
 
 @pytest.fixture
 def keys(server, cloud, monkeypatch):
-    """The keys of the server's own account: only the one in its configuration."""
+    """The keys of the server's own service account, initially only the configured one."""
     monkeypatch.setattr(cloud, "now", server.clock.time)
     cloud.keys[SERVER] = {"first": server.clock.time()}
-    server.tenant.namespaces.reaper.task.cancel()  # tests say themselves when
+    server.tenant.namespaces.reaper.task.cancel()  # tests run the reaper explicitly
     yield cloud.keys[SERVER]
     cloud.delay = 0
     cloud.accept()
@@ -250,7 +253,7 @@ async def test_the_key_is_replaced_on_schedule(server, cloud, keys):
 
 
 async def test_the_old_key_of_a_rotation_by_an_earlier_version_is_deleted(server, cloud, keys):
-    """It had stored the new key right away."""
+    """Earlier versions stored the new key immediately."""
     await server.call("update", AT + "config", {"credentials": cloud.add_key(SERVER, "second")})
     mount = server.tenant.router.get(AT)
     retired = json.dumps({"email": SERVER, "old": "first", "new": "second"}).encode()
@@ -282,9 +285,9 @@ async def test_only_the_key_of_an_interrupted_rotation_is_deleted(server, cloud,
 
 def test_the_command_line_signs_too(cloud):
     key = cloud.credentials()
-    made = command._signed_for_google({"role": "r", "credentials": key})
-    claims = jwt.decode(made["jwt"], cloud.web.public_key(), ["RS256"], audience="vault/r")
-    assert (made["role"], claims["sub"]) == ("r", SERVER)
+    params = command._signed_for_google({"role": "r", "credentials": key})
+    claims = jwt.decode(params["jwt"], cloud.web.public_key(), ["RS256"], audience="vault/r")
+    assert (params["role"], claims["sub"]) == ("r", SERVER)
     with pytest.raises(command.LoginError, match="must be the JSON key"):
         command._signed_for_google({"role": "r"})
 

@@ -1,4 +1,4 @@
-"""Service accounts and instances of Google Cloud log in as they did at Vault."""
+"""Google Cloud service accounts and instances still log in after a migration from Vault."""
 
 from __future__ import annotations
 
@@ -52,6 +52,6 @@ async def test_instances(server, cloud, config):  # noqa: F811
     await renew(server, "gcp", {}, auth["metadata"], ["q"])
     with pytest.raises(InvalidRequest, match="Google answered 404"):
         await renew(server, "gcp", {}, auth["metadata"] | {"instance_name": "gone"}, ["q"])
-    shown = (await server.call("read", "auth/gcp/role/r")).data
-    assert (shown["bound_projects"], shown["bound_labels"]) == (("shop",), {"env": "prod"})
+    data = (await server.call("read", "auth/gcp/role/r")).data
+    assert (data["bound_projects"], data["bound_labels"]) == (("shop",), {"env": "prod"})
     assert "zone" in (await server.call("read", "auth/gcp/config")).data["gce_metadata"]

@@ -1,4 +1,4 @@
-"""Logins with tokens of GitHub, whose API a server on this machine speaks as its documentation has it."""
+"""GitHub token logins, against a local mock of the documented GitHub API."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ HOUSE, OTHER = {"id": 7, "login": "house"}, {"id": 8, "login": "other"}
 
 
 class Github:
-    """Users by their tokens: name, organizations and teams."""
+    """A mock of the GitHub API. ``users`` maps each token to the user's name, organizations and teams."""
 
     def __init__(self) -> None:
         self.users = {
@@ -20,9 +20,9 @@ class Github:
             "ghp_bob": ("bob", [OTHER], []),
             "ghp_many": ("many", [HOUSE], [(f"t{n}", f"t{n}", HOUSE) for n in range(130)]),
         }
-        self.limited = False  # for the next hour
-        self.crowded = 0  # how many requests are refused next, because there are too many at once
-        self.elsewhere = None  # what another server answers
+        self.limited = False  # whether the hourly rate limit is exhausted
+        self.crowded = 0  # number of upcoming requests that hit the secondary rate limit
+        self.elsewhere = None  # the response of a server that is not GitHub
         self.asked = []  # paths with their queries
 
     def answer(self, request, body):
@@ -42,7 +42,7 @@ class Github:
         user = self.users.get(request.headers.get("Authorization", "").removeprefix("Bearer "))
         if user is None:
             raise Refusal(401, {"message": "Bad credentials"})
-        page = int(dict(each.split("=") for each in query.split("&") if each).get("page", 1))
+        page = int(dict(pair.split("=") for pair in query.split("&") if pair).get("page", 1))
         entries = {
             "/user/orgs": user[1],
             "/user/teams": [{"name": name, "slug": slug, "organization": org} for name, slug, org in user[2]],
@@ -52,20 +52,20 @@ class Github:
 
 @pytest.fixture(scope="module")
 def github():
-    made = Github()
-    with serving(made.answer) as address:
-        made.address = f"http://{address}"
-        yield made
+    mock = Github()
+    with serving(mock.answer) as address:
+        mock.address = f"http://{address}"
+        yield mock
 
 
 @pytest.fixture
 async def server(github):
     github.limited = False
-    made = await Server().start()
-    await made.call("update", "sys/auth/github", {"type": "github"})
-    await made.call("update", AT + "config", {"organization": "house", "base_url": github.address})
-    yield made
-    await made.seal()
+    server = await Server().start()
+    await server.call("update", "sys/auth/github", {"type": "github"})
+    await server.call("update", AT + "config", {"organization": "house", "base_url": github.address})
+    yield server
+    await server.seal()
 
 
 async def login(server, token="ghp_ann"):
@@ -87,11 +87,11 @@ async def test_policies_come_from_the_user_and_their_teams(server):
 
 @pytest.mark.parametrize("kind", ["users", "teams"])
 async def test_terraform_finds_the_name_that_it_has_written(server, kind):
-    """It sends no value if there are no policies, and expects none."""
+    """Terraform sends no value if there are no policies, and expects none in the response."""
     for value in ({"value": "a,b"}, {}):
         await server.call("update", f"{AT}map/{kind}/Ann", value)
-        shown = (await server.call("read", f"{AT}map/{kind}/Ann")).data
-        assert shown == {"key": "Ann"} | value
+        data = (await server.call("read", f"{AT}map/{kind}/Ann")).data
+        assert data == {"key": "Ann"} | value
         assert (await server.call("list", f"{AT}map/{kind}")).data == {"keys": ["ann"]}
     assert not set((await login(server))["token_policies"]) & {"a", "b"}
 
@@ -141,9 +141,9 @@ async def test_an_outage_is_no_answer_about_the_user(server, github, caplog):
     github.asked.clear()
     with pytest.raises(InvalidRequest, match="GitHub cannot be reached") as caught:
         await login(server)
-    assert caught.value.status == 500  # so clients try again
+    assert caught.value.status == 500  # so that clients retry
     assert "API rate limit exceeded" in caplog.text
-    assert github.asked == ["/user"]  # GitHub bans clients that try again too early
+    assert github.asked == ["/user"]  # GitHub bans clients that retry too early
     github.limited, github.crowded = False, 1
     await login(server)
 
@@ -163,9 +163,9 @@ async def test_another_server_has_another_id_for_the_organization(server, github
     assert (await server.call("read", AT + "config")).data["organization_id"] == 9
 
 
-@pytest.mark.parametrize("answer", [{}, [], None, {"id": "x", "login": "ann"}])
-async def test_a_server_that_is_not_github(server, github, caplog, answer):
-    github.elsewhere, url = answer, {"base_url": f"{github.address}/elsewhere"}
+@pytest.mark.parametrize("response", [{}, [], None, {"id": "x", "login": "ann"}])
+async def test_a_server_that_is_not_github(server, github, caplog, response):
+    github.elsewhere, url = response, {"base_url": f"{github.address}/elsewhere"}
     with pytest.raises(InvalidRequest, match="check base_url"):
         await server.call("update", AT + "config", url)
     await server.call("update", AT + "config", url | {"organization_id": 7})

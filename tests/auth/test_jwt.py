@@ -1,4 +1,4 @@
-"""Logins with tokens that others have signed: what fits a role, what does not, and where the keys come from."""
+"""JWT logins: role constraints, claim validation, and the sources of the signing keys."""
 
 from __future__ import annotations
 
@@ -33,33 +33,33 @@ def pem(key=KEY) -> str:
     return key.public_key().public_bytes(serialization.Encoding.PEM, form).decode()
 
 
-def token(key=KEY, algorithm="RS256", kid=None, **changed) -> str:
-    """``changed``: claims; None leaves one out."""
+def token(key=KEY, algorithm="RS256", kid=None, **overrides) -> str:
+    """Return a signed JWT. Keyword arguments override claims, and None omits a claim."""
     now = int(time.time())
     claims = {
         "iss": "https://issuer", "sub": "ann", "aud": "vault", "iat": now, "nbf": now, "exp": now + 300,
         "groups": ["dev", "ops"], "email": "ann@x.y", "nested": DEEP, "n": 5, "flag": True,
         "_claim_names": {"many": "src1"},
-    } | changed  # fmt: skip
+    } | overrides  # fmt: skip
     claims = {name: value for name, value in claims.items() if value is not None} | {"unset": None}
     return jwt.encode(claims, key, algorithm, {"kid": kid} if kid else None)
 
 
 @pytest.fixture
 async def server():
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())
-    await made.call("update", "sys/auth/jwt", {"type": "jwt"})
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())
+    await server.call("update", "sys/auth/jwt", {"type": "jwt"})
     config = {"jwt_validation_pubkeys": pem(), "bound_issuer": "https://issuer", "default_role": "r"}
-    await made.call("update", AT + "config", config)
-    await made.call("update", AT + "role/r", ROLE)
-    yield made
-    await made.seal()
+    await server.call("update", AT + "config", config)
+    await server.call("update", AT + "role/r", ROLE)
+    yield server
+    await server.seal()
 
 
-async def login(server, text=None, role="r", **incoming):
+async def login(server, text=None, role="r", **request_fields):
     data = {"role": role, "jwt": token() if text is None else text}
-    return (await server.call("update", AT + "login", data, token="", **incoming)).auth
+    return (await server.call("update", AT + "login", data, token="", **request_fields)).auth
 
 
 async def test_a_token_logs_in(server):
@@ -98,7 +98,7 @@ async def test_claims_that_may_be_missing_or_many(server, claims):
 
 
 def unsigned(header, claims) -> str:
-    return ".".join(urlsafe_b64encode(json.dumps(each).encode()).decode().rstrip("=") for each in (header, claims))
+    return ".".join(urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in (header, claims))
 
 
 async def test_nobody_but_the_issuer_signs(server):
@@ -130,7 +130,7 @@ async def test_max_age_also_applies_to_tokens_that_clients_bring(server):
 
 
 async def test_a_role_type_that_is_empty_stands_for_the_default(server):
-    """Terraform sends it like this."""
+    """Terraform sends an empty role_type."""
     uris = {"allowed_redirect_uris": "http://localhost:8250/oidc/callback"}
     await server.call("update", AT + "role/people", {"role_type": "", "user_claim": "sub"} | uris)
     assert (await server.call("read", AT + "role/people")).data["role_type"] == "oidc"
@@ -213,11 +213,11 @@ async def test_what_a_token_gives(server):
 
 
 async def test_users_who_are_in_no_group(server):
-    """Many issuers leave out the claim for them."""
+    """Many issuers omit the groups claim for such users."""
     await server.call("update", AT + "role/q", ROLE | {"groups_claim": "groups"})
-    answer = await server.call("update", AT + "login", {"role": "q", "jwt": token(groups=None)}, token="")
-    assert answer.auth["policies"] == ("default", "p")
-    assert answer.warnings == ['the token has no claim "groups", so the user counts as a member of no group']
+    response = await server.call("update", AT + "login", {"role": "q", "jwt": token(groups=None)}, token="")
+    assert response.auth["policies"] == ("default", "p")
+    assert response.warnings == ['the token has no claim "groups", so the user counts as a member of no group']
     assert not (await server.call("update", AT + "login", {"role": "q", "jwt": token(groups=[])}, token="")).warnings
 
 
@@ -238,7 +238,7 @@ async def test_addresses(server):
 
 
 class Issuer:
-    """Publishes keys, and counts how often they are fetched."""
+    """A mock issuer that publishes its keys and counts how often they are fetched."""
 
     def __init__(self) -> None:
         self.keys = {"1": KEY}
@@ -261,11 +261,11 @@ class Issuer:
 
 @pytest.fixture
 def issuer():
-    made = Issuer()
-    with serving(made.answer) as place:
-        made.address = f"http://{place}"
-        yield made
-        made.awake.set()
+    mock = Issuer()
+    with serving(mock.answer) as address:
+        mock.address = f"http://{address}"
+        yield mock
+        mock.awake.set()
 
 
 async def test_keys_of_an_issuer_are_fetched_when_they_are_needed(server, issuer):
@@ -280,7 +280,7 @@ async def test_keys_of_an_issuer_are_fetched_when_they_are_needed(server, issuer
     server.clock.advance(11)
     await login(server, token(OTHER, kid="2", iss=issuer.address))
     assert issuer.fetches == before + 2
-    for _ in range(5):  # anybody can send these
+    for _ in range(5):  # unknown key IDs must not trigger fetches
         with pytest.raises(InvalidRequest, match="no known key"):
             await login(server, token(kid="3", iss=issuer.address))
     assert issuer.fetches == before + 2
@@ -304,7 +304,7 @@ async def test_an_outage_of_the_issuer_does_not_matter_while_its_keys_are_known(
     now, before = int(server.clock.time()), issuer.fetches
     for _ in range(3):
         await login(server, token(kid="1", iat=now, nbf=now, exp=now + 60))
-    assert issuer.fetches == before + 1  # each may take long
+    assert issuer.fetches == before + 1  # each fetch could be slow
 
 
 async def test_an_issuer_that_hangs_holds_up_nobody_with_a_known_key(server, issuer, monkeypatch):
@@ -328,14 +328,14 @@ async def test_an_issuer_that_hangs_holds_up_nobody_with_a_known_key(server, iss
 def other_issuer():
     """An issuer with TLS, and the settings for its key set."""
     context, ca = certified()
-    made = Issuer()
-    made.keys = {"2": OTHER}
-    with serving(made.answer, context) as place:
-        yield made, {"jwks_url": f"https://{place}/keys", "jwks_ca_pem": ca}
+    mock = Issuer()
+    mock.keys = {"2": OTHER}
+    with serving(mock.answer, context) as address:
+        yield mock, {"jwks_url": f"https://{address}/keys", "jwks_ca_pem": ca}
 
 
 async def test_several_key_sets(server, issuer, other_issuer):
-    """One that does not answer does not matter to the tokens of the others."""
+    """An unavailable key set does not affect tokens from the other key sets."""
     other, settings = other_issuer
     pairs = [{"jwks_url": f"{issuer.address}/keys"}, settings]
     await server.call("update", AT + "config", {"jwks_pairs": pairs})
@@ -351,23 +351,23 @@ async def test_several_key_sets(server, issuer, other_issuer):
 
 @pytest.fixture
 def moved(issuer):
-    """Two addresses that redirect to the issuer's keys, the second with TLS, and its CA."""
+    """Two URLs that redirect to the issuer's keys, the second over TLS, and the CA certificate of the second."""
     context, ca = certified()
-    to = f"{issuer.address}/keys"
-    answer = f"HTTP/1.1 302 Found\r\nLocation: {to}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".encode()
-    with answering(answer) as plain, answering(answer, context) as safe:
-        yield f"http://{plain}", f"https://{safe}", ca
+    location = f"{issuer.address}/keys"
+    response = f"HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".encode()
+    with answering(response) as plain_url, answering(response, context) as tls_url:
+        yield f"http://{plain_url}", f"https://{tls_url}", ca
 
 
 async def test_an_issuer_that_has_moved(server, issuer, moved):
-    plain, safe, ca = moved
-    await server.call("update", AT + "config", {"jwks_url": plain})
+    plain_url, tls_url, ca = moved
+    await server.call("update", AT + "config", {"jwks_url": plain_url})
     await login(server, token(kid="1"))
     fetches = issuer.fetches
     for config, problem in (
-        ({"oidc_discovery_url": plain}, "of another issuer"),
-        ({"jwks_url": safe, "jwks_ca_pem": ca}, "redirects to an address without TLS"),
-        ({"jwks_url": safe, "oidc_discovery_ca_pem": ca}, "self-signed certificate"),
+        ({"oidc_discovery_url": plain_url}, "of another issuer"),
+        ({"jwks_url": tls_url, "jwks_ca_pem": ca}, "redirects to an address without TLS"),
+        ({"jwks_url": tls_url, "oidc_discovery_ca_pem": ca}, "self-signed certificate"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
             await server.call("update", AT + "config", config)
@@ -387,8 +387,8 @@ async def test_an_issuer_that_cannot_be_asked(server):
     config = {"jwks_url": f"http://{NOWHERE}/keys"}
     with pytest.raises(InvalidRequest, match="error checking jwks URL"):
         await server.call("update", AT + "config", config)
-    answer = await server.call("update", AT + "config", config | {"skip_jwks_validation": True})
-    assert "error checking jwks URL" in answer.warnings[0]
+    response = await server.call("update", AT + "config", config | {"skip_jwks_validation": True})
+    assert "error checking jwks URL" in response.warnings[0]
     with pytest.raises(InvalidRequest, match="the keys of the issuer cannot be fetched"):
         await login(server)
 
@@ -436,7 +436,7 @@ GITLAB = {
     (GITLAB, {"project_path": "house/shop", "ref": "main", "ref_protected": "true"}, "project_path"),
 ], ids=["GitHub Actions", "GitLab CI"])  # fmt: skip
 async def test_jobs_log_in_for_their_repository_only(server, job, bound, user):
-    """As ``docs/ci.md`` sets it up; the claims are those that both services document."""
+    """The setup follows ``docs/ci.md``, and the claims are those that both services document."""
     await server.call("update", AT + "config", {"jwt_validation_pubkeys": pem(), "bound_issuer": job["iss"]})
     await server.call("update", AT + "role/deploy", {
         "role_type": "jwt", "user_claim": user, "bound_audiences": job["aud"], "bound_claims": bound,

@@ -1,4 +1,4 @@
-"""Clients of Vault and OpenBao log in with the same JSON web tokens."""
+"""Clients log in with the same JWTs after a migration from Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ async def test_tokens_log_in_as_before(server):
     assert (auth["policies"], auth["lease_duration"]) == (("app", "default"), 60)
     assert auth["metadata"] == {"mail": "ann@x.y", "role": "ci"}
     assert (await login(server, "cel/login"))["policies"] == ("cel", "default")
-    shown = (await server.call("read", "auth/jwt/role/ci")).data
-    assert (shown["clock_skew_leeway"], shown["expiration_leeway"], shown["not_before_leeway"]) == (-1, 9, 0)
+    data = (await server.call("read", "auth/jwt/role/ci")).data
+    assert (data["clock_skew_leeway"], data["expiration_leeway"], data["not_before_leeway"]) == (-1, 9, 0)
     assert (await server.call("read", "auth/jwt/cel/role/ci")).data["clock_skew_leeway"] == 60
 
 
@@ -49,20 +49,20 @@ async def test_tokens_are_renewed_as_long_as_there_is_their_role(server):
 
 async def test_a_role_does_not_lose_a_restriction(server):
     report = await adopt_mount(server, "jwt", {"role/ci": ROLE | {"bound_devices": ["phone"]}}, table="auth")
-    assert [each.path for each in report.left] == ["auth/jwt/role/ci"]
+    assert [item.path for item in report.left] == ["auth/jwt/role/ci"]
     with pytest.raises(NotFound):
         await server.call("read", "auth/jwt/role/ci")
 
 
 async def test_what_must_be_corrected_is_taken_over_and_reported(server):
-    old = {key: value for key, value in ROLE.items() if key != "role_type"}  # older than OIDC logins
+    old = {key: value for key, value in ROLE.items() if key != "role_type"}  # predates OIDC logins
     entries = {
         "config": CONFIG | {"jwks_url": "http://127.0.0.1:1/", "unsupported_critical_cert_extensions": ["1.2"]},
         "role/old": old, "role/broken": {"role_type": ["jwt"], "user_claim": 1, "token_type": 9},
         "cel/role/ci": CEL | {"cel_program": {"expression": "("}},
     }  # fmt: skip
     report = await adopt_mount(server, "jwt", entries, table="auth", server_version="1.13.2")
-    assert [(each.path, each.why[:34]) for each in report.left] == [
+    assert [(item.path, item.why[:34]) for item in report.left] == [
         ("auth/jwt/config", "it has settings that this server d"),
         ("auth/jwt/config", "it is taken over, but must be corr"),
         ("auth/jwt/role/broken", "its data has an unknown form"),

@@ -16,7 +16,7 @@ AT = "auth/jwt/"
 
 @pytest.fixture(scope="module")
 def programs():
-    """One process for all tests."""
+    """One CEL evaluator process, shared by all tests."""
     programs = Evaluator(SCHEMA)
     yield programs
     programs.close()
@@ -24,16 +24,16 @@ def programs():
 
 @pytest.fixture
 async def server(programs):
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())
-    await made.call("update", "sys/auth/jwt", {"type": "jwt"})
-    await made.call("update", AT + "config", {"jwt_validation_pubkeys": pem(), "bound_issuer": "https://issuer"})
-    made.tenant.router.match(AT)[0].engine.programs = programs
-    return made
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())
+    await server.call("update", "sys/auth/jwt", {"type": "jwt"})
+    await server.call("update", AT + "config", {"jwt_validation_pubkeys": pem(), "bound_issuer": "https://issuer"})
+    server.tenant.router.match(AT)[0].engine.programs = programs
+    return server
 
 
 async def decide(server, expression, text=None, **role):
-    """Log in with this program."""
+    """Write a role with the CEL program ``expression``, and log in with it."""
     role = {"cel_program": {"expression": expression}, "bound_audiences": "vault", **role}
     await server.call("update", AT + "cel/role/R", role)
     return (await server.call("update", AT + "cel/login", {"role": "r", "jwt": text or token()}, token="")).auth
@@ -68,9 +68,9 @@ async def test_regex_replace_follows_go(server):
 async def test_a_renewal_obeys_the_lifetimes_of_the_program(server):
     lease = "lease_options: pb.LeaseOptions{TTL: 60000000000, MaxTTL: 100000000000, renewable: true}"
     token = (await decide(server, f"pb.Auth{{{lease}}}"))["client_token"]
-    for increment, given in ((0, 60), (3600, 100)):
+    for increment, expected in ((0, 60), (3600, 100)):
         renewed = await server.call("update", "auth/token/renew-self", {"increment": increment}, token)
-        assert renewed.auth["lease_duration"] == given
+        assert renewed.auth["lease_duration"] == expected
 
 
 @pytest.mark.parametrize(("expression", "problem"), [
@@ -96,7 +96,7 @@ async def test_who_is_refused(server, expression, problem):
         await decide(server, expression, message="closed today")
 
 
-@pytest.mark.parametrize(("text", "problem"), [  # tokens made when the tests are collected may expire before they run
+@pytest.mark.parametrize(("text", "problem"), [  # lambdas, because tokens created at collection could expire
     (lambda: token(OTHER), "no known key"), (lambda: token(iss="x"), "invalid issuer"),
     (lambda: token(aud="x"), "invalid audience"), (lambda: token(exp=1), "token is expired"),
     (lambda: "x", "error validating token"),

@@ -23,8 +23,8 @@ UNASKED = "the API server of Kubernetes cannot be reached; the server's log says
 
 @pytest.fixture(scope="module")
 def shared():
-    with kubernetes_api() as made:
-        yield made
+    with kubernetes_api() as mock:
+        yield mock
 
 
 @pytest.fixture
@@ -38,15 +38,15 @@ def api(shared):
 
 @pytest.fixture
 async def server(api):
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())  # the API server has the real time
-    await made.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
-    await made.call("update", AT + "config", {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca})
-    await made.call("update", AT + "role/web", {
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())  # the API server uses the real time
+    await server.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
+    await server.call("update", AT + "config", {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca})
+    await server.call("update", AT + "role/web", {
         "bound_service_account_names": "web,job-*", "bound_service_account_namespaces": "shop,team-*", "policies": "p",
     })  # fmt: skip
-    yield made
-    await made.seal()
+    yield server
+    await server.seal()
 
 
 async def login(server, token, role="web"):
@@ -143,25 +143,25 @@ async def test_who_asks_the_api_server(server, api, tmp_path, monkeypatch):
     await server.call("update", AT + "config", config | {"token_reviewer_jwt": reviewer})
     await login(server, token)
     assert api.reviews[-1]["by"] == REVIEWER
-    shown = (await server.call("read", AT + "config")).data
-    assert shown["token_reviewer_jwt_set"] is True
-    assert reviewer not in json.dumps(shown)
+    data = (await server.call("read", AT + "config")).data
+    assert data["token_reviewer_jwt_set"] is True
+    assert reviewer not in json.dumps(data)
 
 
 async def test_only_its_own_cluster_gets_the_token_of_the_pod(server, api, other_ca, tmp_path, monkeypatch):
-    """Otherwise, everybody who may configure the method could get it."""
+    """Otherwise, anyone who can configure the auth method could obtain the token."""
     monkeypatch.setattr(pod, "FOLDER", tmp_path)
     await asyncio.to_thread((tmp_path / "token").write_text, api.token("caveau", "caveau"))
-    for own, asked_by in ((other_ca, "shop:web"), (other_ca + api.ca, "caveau:caveau")):
-        await asyncio.to_thread((tmp_path / "ca.crt").write_text, own)
+    for pod_ca, reviewer_account in ((other_ca, "shop:web"), (other_ca + api.ca, "caveau:caveau")):
+        await asyncio.to_thread((tmp_path / "ca.crt").write_text, pod_ca)
         await login(server, api.token("shop", "web"))
-        assert api.reviews[-1]["by"] == f"system:serviceaccount:{asked_by}"
+        assert api.reviews[-1]["by"] == f"system:serviceaccount:{reviewer_account}"
         server.clock.advance(61)
 
 
-@pytest.mark.parametrize(("port", "asked_by"), [("", "caveau:caveau"), ("1", "shop:web")])
+@pytest.mark.parametrize(("port", "reviewer_account"), [("", "caveau:caveau"), ("1", "shop:web")])
 async def test_in_a_namespace_only_the_address_that_the_pod_knows_gets_its_token(
-    server, api, port, asked_by, tmp_path, monkeypatch, caplog
+    server, api, port, reviewer_account, tmp_path, monkeypatch, caplog
 ):
     monkeypatch.setattr(pod, "FOLDER", tmp_path)
     for name, text in (("token", api.token("caveau", "caveau")), ("ca.crt", api.ca)):
@@ -175,7 +175,7 @@ async def test_in_a_namespace_only_the_address_that_the_pod_knows_gets_its_token
     bound = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
     await server.call("update", f"team/{AT}role/web", bound)
     await server.call("update", f"team/{AT}login", {"role": "web", "jwt": api.token("shop", "web")}, token="")
-    assert api.reviews[-1]["by"] == f"system:serviceaccount:{asked_by}"
+    assert api.reviews[-1]["by"] == f"system:serviceaccount:{reviewer_account}"
     assert ("the token of this server's pod is not sent" in caplog.text) == bool(port)
 
 
@@ -198,7 +198,7 @@ def other_ca():
 
 
 async def test_an_api_server_with_a_public_certificate(server, api, monkeypatch):
-    """Its CA is one of the system's, which are trusted only on request."""
+    """Its CA is in the system trust store, which is used only if the configuration opts in."""
     monkeypatch.setattr(api_server, "HttpClient", lambda trusted: HttpClient(trusted or api.ca))
     config = {"kubernetes_host": api.address.removeprefix("https://"), "disable_local_ca_jwt": True}
     await server.call("update", AT + "config", config)
@@ -227,7 +227,7 @@ async def test_audiences(server, api, caplog):
     token = api.token("shop", "web", audience="vault")
     with pytest.raises(PermissionDenied):
         await login(server, token, "strict")
-    assert "401: Unauthorized; set token_reviewer_jwt" in caplog.text  # with its own, the client cannot ask
+    assert "401: Unauthorized; set token_reviewer_jwt" in caplog.text  # the client's own token cannot call the API
     reviewer = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "token_reviewer_jwt": api.token("x", "y")}
     await server.call("update", AT + "config", reviewer)
     await login(server, token, "strict")
@@ -253,7 +253,7 @@ async def test_namespaces_by_their_labels(server, api):
 
 
 async def test_an_issuer_counts_only_if_it_is_checked(server, api):
-    """As in Vault. Whoever sets it is told."""
+    """As in Vault. Setting an issuer without enabling the check returns a warning."""
     config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "issuer": "https://other"}
     assert "disable_iss_validation=false" in (await server.call("update", AT + "config", config)).warnings[0]
     await login(server, api.token("shop", "web"))
@@ -280,7 +280,7 @@ async def test_annotations_become_metadata_of_the_alias(server, api):
     config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "use_annotations_as_alias_metadata": True}
     await server.call("update", AT + "config", config)
     assert (await server.call("read", AT + "config")).data["use_annotations_as_alias_metadata"] is True
-    with pytest.raises(PermissionDenied):  # the API server does not tell
+    with pytest.raises(PermissionDenied):  # the API server returns no annotations
         await login(server, api.token("shop", "web"))
     prefix = "vault.hashicorp.com/alias-metadata-"
     api.annotations["shop/serviceaccounts/web"] = {

@@ -1,4 +1,4 @@
-"""The settings for Kubernetes come from Vault and OpenBao."""
+"""Migration of the Kubernetes auth method's settings from Vault and OpenBao."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ ROLE = {"bound_service_account_names": ["web"], "bound_service_account_namespace
 async def test_configuration_and_roles(server):
     report = await adopt_mount(server, "kubernetes", {"config": CONFIG, "role/web": ROLE}, table="auth")
     assert not report.left
-    shown = (await server.call("read", "auth/kubernetes/config")).data
-    assert (shown["kubernetes_host"], shown["token_reviewer_jwt_set"]) == ("https://127.0.0.1:1", True)
-    assert shown["disable_iss_validation"] is False  # versions without this setting check the issuer
-    shown = (await server.call("read", "auth/kubernetes/role/web")).data
-    assert shown["alias_name_source"] == "serviceaccount_uid"
-    assert (shown["token_ttl"], shown["token_period"], shown["period"]) == (60, 90, 90)
+    data = (await server.call("read", "auth/kubernetes/config")).data
+    assert (data["kubernetes_host"], data["token_reviewer_jwt_set"]) == ("https://127.0.0.1:1", True)
+    assert data["disable_iss_validation"] is False  # versions without this setting check the issuer
+    data = (await server.call("read", "auth/kubernetes/role/web")).data
+    assert data["alias_name_source"] == "serviceaccount_uid"
+    assert (data["token_ttl"], data["token_period"], data["period"]) == (60, 90, 90)
     assert (await renew(server, "kubernetes", {"role": "web"}, {"role": "web"})).period == 90

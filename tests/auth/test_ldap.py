@@ -1,4 +1,4 @@
-"""LDAP: logins that a real ``slapd`` checks."""
+"""LDAP logins against a real ``slapd``."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ SEARCHING = {"binddn": READER, "bindpass": READER_PASSWORD}
 
 @pytest.fixture
 async def server(ldap):
-    made = await Server().start()
-    await made.call("update", "sys/auth/ldap", {"type": "ldap"})
+    server = await Server().start()
+    await server.call("update", "sys/auth/ldap", {"type": "ldap"})
     basic = {"url": ldap.url, "userdn": PEOPLE, "userattr": "uid", "groupdn": GROUPS}
-    await made.call("update", AT + "config", basic | SEARCHING)
+    await server.call("update", AT + "config", basic | SEARCHING)
     for group in ("dev", "staff", "everyone"):
-        await made.call("update", AT + f"groups/{group}", {"policies": group})
-    yield made
-    await made.seal()
+        await server.call("update", AT + f"groups/{group}", {"policies": group})
+    yield server
+    await server.seal()
 
 
 async def configure(server, **settings):
@@ -61,10 +61,10 @@ async def test_a_user_logs_in_with_the_policies_of_groups(server):
 
 
 @pytest.mark.advisory("CVE-2026-55770", "HCSEC-2025-33", "CVE-2025-13357")
-@pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}, {"binddn": "", "discoverdn": True}])
-async def test_who_is_refused(server, way):
-    """Whether the server searches for the user, or binds with a name that it puts together."""
-    await configure(server, **way)
+@pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}, {"binddn": "", "discoverdn": True}])
+async def test_who_is_refused(server, bind_settings):
+    """Covers both ways to find the user: searching for the DN, and building it from the user name."""
+    await configure(server, **bind_settings)
     await login(server)
     for username, password in (
         ("ann", "wrong"), ("nobody", "correct-horse"), ("*", "correct-horse"), ("ann)(uid=*", "correct-horse"),
@@ -80,25 +80,25 @@ async def test_who_is_refused(server, way):
 
 
 @pytest.mark.advisory("CVE-2026-55770")
-@pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}])
-async def test_names_with_special_characters(server, way):
-    await configure(server, **way)
+@pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}])
+async def test_names_with_special_characters(server, bind_settings):
+    await configure(server, **bind_settings)
     await server.call("update", AT + 'users/o, "zoë" (*)', {"policies": "z"})
     assert (await login(server, 'o, "zoë" (*)', "zoës"))["policies"] == ("default", "z")
 
 
-@pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}, {"username_as_alias": True}])
-async def test_a_user_is_one_entity_however_the_name_is_typed(server, way):
-    await configure(server, **way)
+@pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}, {"username_as_alias": True}])
+async def test_a_user_is_one_entity_however_the_name_is_typed(server, bind_settings):
+    await configure(server, **bind_settings)
     names = ("ann", "ANN", " ann ", "\uff41nn")
     assert len({(await login(server, name))["entity_id"] for name in names}) == 1
     await refused(server, "ann\ufe0f", "correct-horse")
 
 
 @pytest.mark.advisory("HCSEC-2025-20", "CVE-2025-6013", "CVE-2025-55001")
-@pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}, {"username_as_alias": True}])
-async def test_no_spelling_of_a_name_bypasses_the_mfa_of_its_entity(server, way):
-    await configure(server, **way)
+@pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}, {"username_as_alias": True}])
+async def test_no_spelling_of_a_name_bypasses_the_mfa_of_its_entity(server, bind_settings):
+    await configure(server, **bind_settings)
     entity = (await login(server))["entity_id"]
     method = (await server.call("update", "identity/mfa/method/totp", {"issuer": "test"})).data["method_id"]
     enforcement = {"mfa_method_ids": [method], "identity_entity_ids": [entity]}
@@ -113,9 +113,9 @@ async def test_no_spelling_of_a_name_bypasses_the_mfa_of_its_entity(server, way)
 
 async def test_a_user_turns_on_two_factor_authentication_without_any_policy_for_it(server):
     token = (await login(server))["client_token"]
-    shown = (await server.call("update", "identity/mfa/self/generate", token=token)).data
-    assert shown["account_name"] == "ann"
-    app = Totp(shown["key"])
+    enrollment = (await server.call("update", "identity/mfa/self/generate", token=token)).data
+    assert enrollment["account_name"] == "ann"
+    app = Totp(enrollment["key"])
     now = app.counter(server.clock.time())
     enabled = await server.call("update", "identity/mfa/self/enable", {"key": app.key, "code": app.code(now)}, token)
     for passcode in (app.code(now + 1), enabled.data["recovery_codes"][0]):
@@ -187,9 +187,9 @@ async def test_active_directory(server, active_directory):
         await refused(server, username, "correct-horse")
 
 
-@pytest.mark.parametrize("way", [SEARCHING, {"binddn": ""}])
-async def test_logins_by_the_name_before_windows_2000(server, active_directory, way):
-    await configure(server, url=active_directory, upndomain="house.example", **way)
+@pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}])
+async def test_logins_by_the_name_before_windows_2000(server, active_directory, bind_settings):
+    await configure(server, url=active_directory, upndomain="house.example", **bind_settings)
     with pytest.raises(InvalidRequest):
         await login(server, "alee")
     await configure(server, enable_samaccountname_login=True)
@@ -238,7 +238,7 @@ async def test_the_next_url_if_one_is_busy(server, ldap, busy, caplog):
     await configure(server, url=f"{busy},{ldap.url}")
     await login(server)
     await configure(server, url=busy)
-    for _ in range(6):  # nobody is locked out for that
+    for _ in range(6):  # these failures must not count toward a lockout
         await refused(server, "ann", "correct-horse", UNASKED)
     assert "did not check a password: busy" in caplog.text
 
@@ -253,11 +253,11 @@ async def test_a_directory_that_does_not_answer_holds_up_only_its_own_logins(ser
             for _ in range(40)
         ]
         await login(server)
-        assert not any(each.done() for each in slow)
+        assert not any(task.done() for task in slow)
         silent.close()
-        for each in slow:
+        for task in slow:
             with pytest.raises(InvalidRequest, match=UNASKED):
-                await each
+                await task
 
 
 async def test_a_wrong_bind_password_locks_out_nobody(server, caplog):
@@ -290,9 +290,9 @@ async def test_rotation_of_the_bind_password(server, ldap):
     await server.call("update", AT + "config/rotate-root")
     try:
         await login(server)
-        shown = (await server.call("read", AT + "config")).data
-        assert shown["binddn"] == READER
-        assert "bindpass" not in shown
+        data = (await server.call("read", AT + "config")).data
+        assert data["binddn"] == READER
+        assert "bindpass" not in data
         await configure(server, **SEARCHING)
         await refused(server, "ann", "correct-horse", UNASKED)
     finally:
@@ -312,7 +312,7 @@ async def test_the_new_bind_password_follows_its_policy(server, ldap):
 
 
 async def knows_reader(ldap):
-    """Whether the directory accepts the first password of the account READER."""
+    """Return whether the directory accepts the initial password of the READER account."""
     import ldap3
 
     def bind():
@@ -332,8 +332,8 @@ async def test_rotation_by_schedule(server, ldap):
 
     await configure(server, rotation_period="24h")
     await configure(server, rotation_schedule="0 3 * * *", rotation_window="1h")
-    shown = (await server.call("read", AT + "config")).data
-    assert (shown["rotation_period"], shown["rotation_schedule"], shown["rotation_window"]) == (0, "0 3 * * *", 3600)
+    data = (await server.call("read", AT + "config")).data
+    assert (data["rotation_period"], data["rotation_schedule"], data["rotation_window"]) == (0, "0 3 * * *", 3600)
     until_three = 86400 - (server.clock.now - 3 * 3600) % 86400
     await pass_time(until_three + 3700)  # the server was down for too long
     assert await knows_reader(ldap)
@@ -411,7 +411,7 @@ async def test_rotation_in_active_directory(server, ldap, active_directory_with_
 
 
 async def test_an_interrupted_rotation(server, ldap, monkeypatch):
-    """The directory has the new password, but this server could not store it at first."""
+    """The directory has accepted the new password, but this server initially fails to store it."""
     from caveau.auth.ldap import LdapLogins
 
     def broken(*args, **options):
@@ -431,7 +431,7 @@ async def test_an_interrupted_rotation(server, ldap, monkeypatch):
 
 
 async def test_users_log_in_during_a_rotation(server, ldap, monkeypatch):
-    """The directory has the new password, and this server does not know that yet."""
+    """The directory already has the new password, but this server has not stored it yet."""
     from caveau.auth.ldap.directory import Directory
 
     real, loop = Directory.replace_password, asyncio.get_running_loop()
@@ -452,10 +452,10 @@ async def test_a_directory_that_finishes_the_change_later(server, ldap, monkeypa
     from caveau.auth.ldap.directory import Directory
     from caveau.framework.ldap.connection import DirectoryError
 
-    real, given = Directory.replace_password, []
+    real, new_passwords = Directory.replace_password, []
 
     def hang(self, new):
-        given.append(new)
+        new_passwords.append(new)
         monkeypatch.setattr(Directory, "replace_password", real)
         raise DirectoryError("no answer in time")
 
@@ -466,7 +466,7 @@ async def test_a_directory_that_finishes_the_change_later(server, ldap, monkeypa
         async with asyncio.timeout(30):
             while await server.tenant.intents.all():  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
-        await asyncio.to_thread(ldap.restore_reader, given[0])
+        await asyncio.to_thread(ldap.restore_reader, new_passwords[0])
         await login(server)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
@@ -525,9 +525,9 @@ async def test_what_is_shown(server):
     await server.call("update", AT + "groups/team/ops", {"policies": "ops"})
     assert (await server.call("list", AT + "groups")).data == {"keys": ["dev", "everyone", "staff", "team/ops"]}
     await server.call("delete", AT + "users/ANN")
-    answer = await configure(server, userfilter="(mail={{.Username}})")
-    assert "entity alias" in answer.warnings[0]
+    response = await configure(server, userfilter="(mail={{.Username}})")
+    assert "entity alias" in response.warnings[0]
     await configure(server, userattr="sAMAccountName", max_page_size=-1)
-    shown = (await server.call("read", AT + "config")).data
-    assert READER_PASSWORD not in json.dumps(shown)
-    assert (shown["userattr"], shown["max_page_size"]) == ("samaccountname", -1)  # as the state of Terraform has them
+    data = (await server.call("read", AT + "config")).data
+    assert READER_PASSWORD not in json.dumps(data)
+    assert (data["userattr"], data["max_page_size"]) == ("samaccountname", -1)  # as stored in Terraform's state

@@ -1,4 +1,4 @@
-"""Takes over methods whose users another server knows: ldap, radius, okta and github."""
+"""Migration of the auth methods that rely on an external user directory: ldap, radius, okta and github."""
 
 from __future__ import annotations
 
@@ -40,10 +40,10 @@ async def test_settings_of_ldap_from_other_versions(server):
     newer = {"rotation_period": HOUR, "groupfilter": "", "password_policy": "strong", "x": 1}
     groups = {"group/Dev": {"Policies": ["dev"]}, "group/dev": {"Policies": None}}
     report = await adopt_mount(server, "ldap", {"config": older | newer, **groups}, table="auth")
-    assert [each.why for each in report.left] == ["it has settings that this server does not know: x"]
-    shown = (await server.call("read", "auth/ldap/config")).data
-    assert (shown["case_sensitive_names"], shown["groupfilter"], shown["rotation_period"]) == (True, "", 3600)
-    assert shown["password_policy"] == "strong"
+    assert [item.why for item in report.left] == ["it has settings that this server does not know: x"]
+    data = (await server.call("read", "auth/ldap/config")).data
+    assert (data["case_sensitive_names"], data["groupfilter"], data["rotation_period"]) == (True, "", 3600)
+    assert data["password_policy"] == "strong"
     assert (await server.call("list", "auth/ldap/groups")).data["keys"] == ["Dev", "dev"]
     config = await server.tenant.router.get("auth/ldap/").engine.system.transact(
         server.tenant.router.get("auth/ldap/").engine.config
@@ -56,7 +56,7 @@ async def test_radius(server, radius):
               "dial_timeout": 10, "read_timeout": 10, "nas_port": 10, "nas_identifier": ""}  # fmt: skip
     entries = {"config": config, "user/ann": {"Policies": ["ops"]}}
     report = await adopt_mount(server, "radius", entries, table="auth")
-    assert [each.why[:41] for each in report.left] == ["answers without a Message-Authenticator a"]
+    assert [item.why[:41] for item in report.left] == ["answers without a Message-Authenticator a"]
     assert (await login(server, "radius/login/ann", password=PASSWORD))["policies"] == ("default", "ops")
     assert (await login(server, "radius/login/old", password="x"))["policies"] == ("default", "visitor")
     await renew(server, "radius", {"password": PASSWORD}, {"username": "ann"}, ["default", "ops"])
@@ -66,9 +66,9 @@ async def test_okta(server):
     config = {"organization": "acme", "token": "t", "base_url": "", "is_production": False, "ttl": HOUR}
     users = {"user/Ann": {"Groups": ["Staff"], "Policies": ["p"]}, "user/ann": {"Groups": None, "Policies": ["q"]}}
     report = await adopt_mount(server, "okta", {"config": config, **users}, table="auth")
-    assert [each.path for each in report.left] == ["auth/okta/users/ann"]
-    shown = (await server.call("read", "auth/okta/config")).data
-    assert (shown["org_name"], shown["base_url"], shown["token_ttl"]) == ("acme", "oktapreview.com", 3600)
+    assert [item.path for item in report.left] == ["auth/okta/users/ann"]
+    data = (await server.call("read", "auth/okta/config")).data
+    assert (data["org_name"], data["base_url"], data["token_ttl"]) == ("acme", "oktapreview.com", 3600)
     assert (await server.call("list", "auth/okta/users")).data["keys"] == ["Ann"]
     assert (await server.call("read", "auth/okta/users/ann")).data == {"policies": ["p"], "groups": ["Staff"]}
 

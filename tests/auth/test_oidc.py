@@ -1,4 +1,4 @@
-"""Logins through an OpenID provider: another Caveau, whose users agree as their browsers would."""
+"""OIDC logins. The provider is a second Caveau server, and the tests play the role of the user's browser."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PAGE = "https://vault.example/ui/vault/auth/oidc/oidc/callback"
 
 
 class Provider:
-    """``config`` is for the auth method. ``agree`` is what a browser with a logged-in user does."""
+    """An OIDC provider with one logged-in user. ``config`` is the matching configuration of the auth method."""
 
     def __init__(self, address: str, token: str) -> None:
         root = hvac.Client(address, token=token)
@@ -46,7 +46,7 @@ class Provider:
         }  # fmt: skip
 
     async def agree(self, url: str) -> dict[str, str]:
-        """The query with which the browser is sent back."""
+        """Authorize the request at ``url`` as the user, and return the query parameters of the redirect."""
         query = dict(parse_qsl(urlsplit(url).query))
         return await asyncio.to_thread(self.user.write_data, "identity/oidc/provider/p/authorize", data=query)
 
@@ -59,32 +59,36 @@ def provider():
 
 @pytest.fixture
 async def server(provider):
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())
-    await made.call("update", "sys/auth/oidc", {"type": "oidc"})
-    await made.call("update", AT + "config", provider.config)
-    await made.call("update", AT + "role/r", {
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())
+    await server.call("update", "sys/auth/oidc", {"type": "oidc"})
+    await server.call("update", AT + "config", provider.config)
+    await server.call("update", AT + "role/r", {
         "user_claim": "sub", "allowed_redirect_uris": CALLBACK, "oidc_scopes": "extra", "groups_claim": "groups",
         "claim_mappings": {"email": "mail"}, "policies": "p",
     })  # fmt: skip
-    yield made
-    await made.seal()
+    yield server
+    await server.seal()
 
 
-async def begin(server, **changed):
-    data = {"role": "r", "redirect_uri": CALLBACK, "client_nonce": "mine"} | changed
+async def begin(server, **overrides):
+    data = {"role": "r", "redirect_uri": CALLBACK, "client_nonce": "mine"} | overrides
     return (await server.call("update", AT + "oidc/auth_url", data, token="")).data
 
 
-async def finish(server, back, **changed):
-    data = {"client_nonce": "mine", **back, **changed}
+async def finish(server, callback_params, **overrides):
+    data = {"client_nonce": "mine", **callback_params, **overrides}
     return (await server.call("read", AT + "oidc/callback", data, token="")).auth
 
 
 async def test_a_user_logs_in_at_the_provider(server, provider):
     url = (await begin(server))["auth_url"]
-    asked = dict(parse_qsl(urlsplit(url).query))
-    assert (asked["scope"], asked["response_type"], asked["code_challenge_method"]) == ("openid extra", "code", "S256")
+    params = dict(parse_qsl(urlsplit(url).query))
+    assert (params["scope"], params["response_type"], params["code_challenge_method"]) == (
+        "openid extra",
+        "code",
+        "S256",
+    )
     auth = await finish(server, await provider.agree(url))
     assert (auth["policies"], auth["metadata"]) == (("default", "p"), {"role": "r", "mail": "ada@x.y"})
 
@@ -103,24 +107,25 @@ async def test_a_client_secret_from_a_file_that_ends_in_a_newline(server, provid
 
 
 async def test_a_login_is_finished_once_and_by_whom_it_was_begun(server, provider):
-    back = await provider.agree((await begin(server))["auth_url"])
-    changed = ("A" if back["state"][0] != "A" else "B") + back["state"][1:]
+    callback_params = await provider.agree((await begin(server))["auth_url"])
+    altered_state = ("A" if callback_params["state"][0] != "A" else "B") + callback_params["state"][1:]
     for wrong, problem in (
         ({"client_nonce": "other"}, "invalid client_nonce"),
         ({"client_nonce": ""}, "invalid client_nonce"),
         ({"client_nonce": "é"}, "invalid client_nonce"),
         ({"state": "x"}, "Expired or missing OAuth state"),
-        ({"state": changed}, "Expired or missing OAuth state"),
+        ({"state": altered_state}, "Expired or missing OAuth state"),
         ({"code": "x"}, "The provider answered invalid_grant"),
         ({"code": ""}, "No code or id_token received"),
         ({"error": "access_denied", "error_description": "no"}, "answered access_denied: no"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
-            await finish(server, back, **wrong)
-    await finish(server, back)
-    for again in (back["state"], back["state"] + "!", back["state"] + "===="):  # base64 decoders ignore these
+            await finish(server, callback_params, **wrong)
+    await finish(server, callback_params)
+    # base64 decoders ignore these
+    for again in (callback_params["state"], callback_params["state"] + "!", callback_params["state"] + "===="):
         with pytest.raises(InvalidRequest, match="Expired or missing OAuth state"):
-            await finish(server, back, state=again)
+            await finish(server, callback_params, state=again)
     late = await provider.agree((await begin(server))["auth_url"])
     server.clock.advance(601)
     with pytest.raises(InvalidRequest, match="Expired or missing OAuth state"):
@@ -128,10 +133,10 @@ async def test_a_login_is_finished_once_and_by_whom_it_was_begun(server, provide
 
 
 async def test_only_one_of_simultaneous_callbacks_logs_in(server, provider):
-    back = await provider.agree((await begin(server))["auth_url"])
-    found = await asyncio.gather(*(finish(server, back) for _ in range(3)), return_exceptions=True)
-    assert sum(isinstance(each, dict) for each in found) == 1
-    assert all("Expired or missing OAuth state" in str(each) for each in found if not isinstance(each, dict))
+    callback_params = await provider.agree((await begin(server))["auth_url"])
+    results = await asyncio.gather(*(finish(server, callback_params) for _ in range(3)), return_exceptions=True)
+    assert sum(isinstance(result, dict) for result in results) == 1
+    assert all("Expired or missing OAuth state" in str(result) for result in results if not isinstance(result, dict))
 
 
 async def test_a_code_of_another_login_is_worth_nothing(server, provider):
@@ -157,18 +162,21 @@ async def test_the_browser_is_sent_only_where_the_role_allows(server):
 async def test_the_server_itself_takes_the_browser_back(server, provider):
     role = {"user_claim": "sub", "allowed_redirect_uris": DIRECT, "callback_mode": "direct"}
     await server.call("update", AT + "role/d", role)
-    begun = await begin(server, role="d", redirect_uri=DIRECT)
-    poll = {"state": begun["state"], "client_nonce": "mine"}
+    started = await begin(server, role="d", redirect_uri=DIRECT)
+    poll = {"state": started["state"], "client_nonce": "mine"}
     with pytest.raises(InvalidRequest, match="authorization_pending"):
         await server.call("update", AT + "oidc/poll", poll, token="")
-    back = await provider.agree(begun["auth_url"])
-    page = (await server.call("read", AT + "oidc/callback", back, token="")).body.decode()
+    callback_params = await provider.agree(started["auth_url"])
+    page = (await server.call("read", AT + "oidc/callback", callback_params, token="")).body.decode()
     assert "Did you begin this login?" in page
-    with pytest.raises(InvalidRequest, match="authorization_pending"):  # the user may have been sent this link
+    # the user may have been tricked into opening this link
+    with pytest.raises(InvalidRequest, match="authorization_pending"):
         await server.call("update", AT + "oidc/poll", poll, token="")
     for wrong in ("x", "é"):
         with pytest.raises(InvalidRequest, match="cannot be confirmed"):
-            await server.call("read", AT + "oidc/callback", {"state": begun["state"], "confirmation": wrong}, token="")
+            await server.call(
+                "read", AT + "oidc/callback", {"state": started["state"], "confirmation": wrong}, token=""
+            )
     fields = dict(re.findall(r'type="hidden" name="(\w+)" value="([^"]+)"', page))
     assert "You are logged in" in (await server.call("read", AT + "oidc/callback", fields, token="")).body.decode()
     with pytest.raises(InvalidRequest, match="invalid client_nonce"):
@@ -176,20 +184,20 @@ async def test_the_server_itself_takes_the_browser_back(server, provider):
     assert (await server.call("update", AT + "oidc/poll", poll, token="")).auth["metadata"] == {"role": "d"}
     with pytest.raises(InvalidRequest, match="Expired or missing OAuth state"):
         await server.call("update", AT + "oidc/poll", poll, token="")
-    for _ in range(2):  # nobody polls for these
+    for _ in range(2):  # these logins are never polled
         server.clock.advance(601)
-        back = await provider.agree((await begin(server, role="d", redirect_uri=DIRECT))["auth_url"])
-        await server.call("read", AT + "oidc/callback", back, token="")
-    assert sum("/done/" in each for each in await server.keys_stored()) == 1
+        callback_params = await provider.agree((await begin(server, role="d", redirect_uri=DIRECT))["auth_url"])
+        await server.call("read", AT + "oidc/callback", callback_params, token="")
+    assert sum("/done/" in key for key in await server.keys_stored()) == 1
 
 
 @pytest.mark.parametrize("uris", [[DIRECT], [DIRECT, PAGE]])
 async def test_the_web_page_with_a_role_whose_browsers_return_to_the_server(server, uris):
     role = {"user_claim": "sub", "allowed_redirect_uris": uris, "callback_mode": "direct"}
     await server.call("update", AT + "role/d", role)
-    begun = await begin(server, role="d", redirect_uri=PAGE)
-    assert dict(parse_qsl(urlsplit(begun["auth_url"]).query))["redirect_uri"] == DIRECT
-    assert begun["state"]
+    started = await begin(server, role="d", redirect_uri=PAGE)
+    assert dict(parse_qsl(urlsplit(started["auth_url"]).query))["redirect_uri"] == DIRECT
+    assert started["state"]
     assert (await begin(server, role="d", redirect_uri=PAGE.replace("vault.", "other.")))["auth_url"] == ""
 
 
@@ -198,35 +206,35 @@ async def test_the_client_that_polls_learns_of_a_refusal(server, provider):
     role = {"user_claim": "sub", "allowed_redirect_uris": DIRECT, "callback_mode": "direct"}
     await server.call("update", AT + "role/d", role)
 
-    async def called(begun, **back):
-        return await server.call("read", AT + "oidc/callback", {"state": begun["state"], **back}, token="")
+    async def callback(started, **params):
+        return await server.call("read", AT + "oidc/callback", {"state": started["state"], **params}, token="")
 
-    async def refused(begun, reason):
-        poll = {"state": begun["state"], "client_nonce": "mine"}
+    async def assert_poll_fails(started, reason):
+        poll = {"state": started["state"], "client_nonce": "mine"}
         with pytest.raises(InvalidRequest, match=reason):
             await server.call("update", AT + "oidc/poll", poll, token="")
 
-    begun = await begin(server, role="d", redirect_uri=DIRECT)
-    page = await called(begun, error="access_denied", error_description="<no>")
+    started = await begin(server, role="d", redirect_uri=DIRECT)
+    page = await callback(started, error="access_denied", error_description="<no>")
     assert (page.status, b"access_denied: &lt;no&gt;" in page.body) == (400, True)
-    await refused(begun, "access_denied: <no>")
+    await assert_poll_fails(started, "access_denied: <no>")
     with pytest.raises(InvalidRequest, match="Expired or missing OAuth state"):
-        await called(begun, code="x")
-    begun = await begin(server, role="d", redirect_uri=DIRECT)
-    page = (await called(begun, **await provider.agree(begun["auth_url"]))).body.decode()
+        await callback(started, code="x")
+    started = await begin(server, role="d", redirect_uri=DIRECT)
+    page = (await callback(started, **await provider.agree(started["auth_url"]))).body.decode()
     fields = dict(re.findall(r'name="(\w+)" value="([^"]+)"', page))
-    assert fields["error"] == "access_denied"  # of the button for users who have not begun this login
-    await called(begun, **fields)
-    await refused(begun, "The user did not confirm it")
+    assert fields["error"] == "access_denied"  # from the button for users who did not start this login
+    await callback(started, **fields)
+    await assert_poll_fails(started, "The user did not confirm it")
 
 
 class Television:
-    """A provider for devices (RFC 8628), whose user takes their time."""
+    """A mock provider for the device authorization grant (RFC 8628), whose user is slow to approve."""
 
     key = RSA
 
     def __init__(self, place: str = "verification_uri") -> None:
-        """``place``: the name of the address where the user types the code."""
+        """``uri_field`` is the name of the response field with the URL at which the user enters the code."""
         self.answers, self.place = ["authorization_pending", "slow_down", ""], place
 
     def answer(self, request, body):
@@ -265,14 +273,17 @@ async def test_a_form_that_a_browser_brings_for_the_web_page(server, provider, n
     at, page = namespace + AT, "https://vault.example/ui/vault/auth/oidc/oidc/callback"
     await server.call("update", at + "config", provider.config | {"oidc_response_mode": "form_post"})
     await server.call("update", at + "role/r", {"allowed_redirect_uris": page, "user_claim": "sub", "policies": "p"})
-    asked = {"role": "r", "redirect_uri": page, "client_nonce": "mine"}
-    url = (await server.call("update", at + "oidc/auth_url", asked, token="")).data["auth_url"]
-    form, place = await provider.agree(url), dict(parse_qsl(urlsplit(url).query))["redirect_uri"]
-    sent = await server.call("update", place.removeprefix("https://vault.example/v1/"), form, token="")
-    place, _, query = sent.headers["Location"].partition("?")
-    assert (sent.status, place) == (303, page)
-    back = {"client_nonce": "mine", **dict(parse_qsl(query))}
-    assert (await server.call("read", at + "oidc/callback", back, token="")).auth["token_policies"] == ("default", "p")
+    params = {"role": "r", "redirect_uri": page, "client_nonce": "mine"}
+    url = (await server.call("update", at + "oidc/auth_url", params, token="")).data["auth_url"]
+    form, url_base = await provider.agree(url), dict(parse_qsl(urlsplit(url).query))["redirect_uri"]
+    response = await server.call("update", url_base.removeprefix("https://vault.example/v1/"), form, token="")
+    url_base, _, query = response.headers["Location"].partition("?")
+    assert (response.status, url_base) == (303, page)
+    callback_params = {"client_nonce": "mine", **dict(parse_qsl(query))}
+    assert (await server.call("read", at + "oidc/callback", callback_params, token="")).auth["token_policies"] == (
+        "default",
+        "p",
+    )
 
 
 async def test_an_id_token_in_a_form(server, television):
@@ -280,12 +291,13 @@ async def test_an_id_token_in_a_form(server, television):
               "oidc_response_types": "id_token"}  # fmt: skip
     await server.call("update", AT + "config", config)
     await server.call("update", AT + "role/r", {"groups_claim": ""})
-    asked = dict(parse_qsl(urlsplit((await begin(server))["auth_url"]).query))
+    params = dict(parse_qsl(urlsplit((await begin(server))["auth_url"]).query))
     now = int(time.time())
-    claims = {"iss": television, "aud": "app", "sub": "ann", "iat": now, "exp": now + 60, "nonce": asked["nonce"]}
-    state = {"state": asked["state"]}
+    claims = {"iss": television, "aud": "app", "sub": "ann", "iat": now, "exp": now + 60, "nonce": params["nonce"]}
+    state = {"state": params["state"]}
     form, other = (
-        state | {"id_token": jwt.encode(claims | changed, Television.key, "RS256")} for changed in ({}, {"nonce": "x"})
+        state | {"id_token": jwt.encode(claims | overrides, Television.key, "RS256")}
+        for overrides in ({}, {"nonce": "x"})
     )
     with pytest.raises(InvalidRequest, match="is of another login"):
         await server.call("update", AT + "oidc/callback", other, token="")
@@ -302,9 +314,9 @@ async def test_a_user_types_a_code_where_there_is_a_browser(server, television):
     config = {"oidc_discovery_url": television, "oidc_client_id": "app", "oidc_client_secret": "s"}
     await server.call("update", AT + "config", config)
     await server.call("update", AT + "role/tv", {"user_claim": "sub", "callback_mode": "device"})
-    begun = await begin(server, role="tv", redirect_uri="")
-    assert (begun["auth_url"], begun["user_code"], begun["poll_interval"]) == (television + "/type", "ABCD", "1")
-    poll = {"state": begun["state"], "client_nonce": "mine"}
+    started = await begin(server, role="tv", redirect_uri="")
+    assert (started["auth_url"], started["user_code"], started["poll_interval"]) == (television + "/type", "ABCD", "1")
+    poll = {"state": started["state"], "client_nonce": "mine"}
     for problem in ("authorization_pending", "slow_down"):
         with pytest.raises(InvalidRequest, match=problem):
             await server.call("update", AT + "oidc/poll", poll, token="")
@@ -324,15 +336,15 @@ async def test_a_device_login_cannot_be_finished_by_a_browser(server, television
     config = {"oidc_discovery_url": television, "oidc_client_id": "app", "oidc_client_secret": "s"}
     await server.call("update", AT + "config", config)
     await server.call("update", AT + "role/tv", {"user_claim": "sub", "callback_mode": "device"})
-    begun = await begin(server, role="tv", redirect_uri="")
+    started = await begin(server, role="tv", redirect_uri="")
     with pytest.raises(InvalidRequest, match="Expired or missing OAuth state"):  # its ID token needs no nonce
-        await finish(server, {"state": begun["state"], "code": "x"})
+        await finish(server, {"state": started["state"], "code": "x"})
 
 
 async def test_what_is_shown_has_no_secrets(server, provider):
-    shown = json.dumps([(await server.call("read", AT + each)).data for each in ("config", "role/r")])
-    assert provider.config["oidc_client_secret"] not in shown
-    assert urlencode({"a": provider.config["oidc_client_id"]})[2:] in shown
+    text = json.dumps([(await server.call("read", AT + path)).data for path in ("config", "role/r")])
+    assert provider.config["oidc_client_secret"] not in text
+    assert urlencode({"a": provider.config["oidc_client_id"]})[2:] in text
 
 
 @pytest.mark.parametrize(("values", "problem"), [

@@ -1,4 +1,4 @@
-"""Logins at Okta, whose Authentication API a server on this machine speaks over TLS as its documentation has it."""
+"""Okta logins, against a local TLS mock of the documented Authentication API."""
 
 from __future__ import annotations
 
@@ -27,8 +27,11 @@ def refusal(status, code, summary):
 
 
 class Okta:
-    """One organization. ``status``: of logins with the right password. ``pushes``: what becomes of a push.
-    ``crowded``: how many requests are refused next, because there are too many."""
+    """A mock of one Okta organization.
+
+    ``status`` is the status of a login with the correct password. ``pushes`` lists the results of successive polls of a
+    push notification. ``throttled_requests`` is the number of upcoming requests that return 429.
+    """
 
     def __init__(self) -> None:
         self.reset()
@@ -44,15 +47,15 @@ class Okta:
         if self.crowded:
             self.crowded -= 1
             raise refusal(429, "E0000047", "API call exceeded rate limit due to too many requests.")
-        kinds = {request.headers.get("Accept"), request.headers.get("Content-Type", "application/json")}
-        if kinds != {"application/json"}:
+        media_types = {request.headers.get("Accept"), request.headers.get("Content-Type", "application/json")}
+        if media_types != {"application/json"}:
             raise refusal(415, "E0000021", "Accept and/or Content-Type headers likely do not match supported values.")
         if request.headers.get("Authorization") not in (None, f"SSWS {API_TOKEN}"):
             raise refusal(401, "E0000011", "Invalid token provided")
         if request.path.startswith("/api/v1/users/00u1/groups"):
             return self.page(request)
         data = json.loads(body)
-        told = {
+        response = {
             "status": self.status,
             "stateToken": "007",
             "_embedded": {"user": {"id": "00u1", "profile": {"login": NAME}}},
@@ -60,23 +63,23 @@ class Okta:
         if request.path == "/api/v1/authn":
             if data["username"] not in (NAME, "ann") or data["password"] != "correct-horse":
                 raise refusal(401, "E0000004", "Authentication failed")
-            told["_embedded"]["factors"] = self.factors
-            return told
+            response["_embedded"]["factors"] = self.factors
+            return response
         assert data["stateToken"] == "007"
         if request.path == "/api/v1/authn/factors/ost1/verify":
             if data["passCode"] != "123456":
                 raise refusal(403, "E0000068", "Invalid Passcode/Answer")
-            return told | {"status": "SUCCESS"}
+            return response | {"status": "SUCCESS"}
         assert request.path == "/api/v1/authn/factors/opf1/verify"
         result = self.pushes.pop(0) if len(self.pushes) > 1 else self.pushes[0]
         if result == "SUCCESS":
-            return told | {"status": "SUCCESS"}
+            return response | {"status": "SUCCESS"}
         if self.number is not None:
-            told["_embedded"]["factor"] = PUSH | {"_embedded": {"challenge": {"correctAnswer": self.number}}}
-        return told | {"status": "MFA_CHALLENGE", "factorResult": result}
+            response["_embedded"]["factor"] = PUSH | {"_embedded": {"challenge": {"correctAnswer": self.number}}}
+        return response | {"status": "MFA_CHALLENGE", "factorResult": result}
 
     def page(self, request):
-        """One group a page."""
+        """Return one page of the user's groups. Each page has one group."""
         number = int("after=1" in request.path)
         if not number and len(self.groups) > 1:
             request.link = f'<{self.next.format(base=self.url)}>; rel="next"'
@@ -85,14 +88,14 @@ class Okta:
 
 @pytest.fixture(scope="module")
 def okta(tmp_path_factory):
-    authority, made = Authority(tmp_path_factory.mktemp("okta")), Okta()
-    pair, context = authority.issue("okta"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ca, mock = Authority(tmp_path_factory.mktemp("okta")), Okta()
+    pair, context = ca.issue("okta"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
-    made.trusted = authority.pem.read_text()
-    with serving(made.answer, context) as address:
-        made.url = f"https://{address}"
-        made.place = dict(zip(("org_name", "base_url"), address.split(".", 1), strict=True))  # 127 and 0.0.1:PORT
-        yield made
+    mock.trusted = ca.pem.read_text()
+    with serving(mock.answer, context) as address:
+        mock.url = f"https://{address}"
+        mock.place = dict(zip(("org_name", "base_url"), address.split(".", 1), strict=True))  # 127 and 0.0.1:PORT
+        yield mock
 
 
 @pytest.fixture
@@ -100,11 +103,11 @@ async def server(okta, monkeypatch):
     okta.reset()
     monkeypatch.setattr(module, "HttpClient", lambda: HttpClient(okta.trusted))
     monkeypatch.setattr(module, "_POLL_SECONDS", 0.001)
-    made = await Server().start()
-    await made.call("update", "sys/auth/okta", {"type": "okta"})
-    await configure(made, **okta.place, api_token=API_TOKEN)
-    yield made
-    await made.seal()
+    server = await Server().start()
+    await server.call("update", "sys/auth/okta", {"type": "okta"})
+    await configure(server, **okta.place, api_token=API_TOKEN)
+    yield server
+    await server.seal()
 
 
 async def configure(server, **settings):
@@ -127,15 +130,15 @@ async def test_policies_come_from_the_user_and_their_groups(server):
     auth = (await login(server)).auth
     assert auth["policies"] == ("all", "default", "dev", "mine", "night")
     assert auth["metadata"] == {"username": "ann@house.example", "policies": "all,dev,mine,night"}
-    shown = await server.call("read", AT + "users/ann@house.example")
-    assert shown.data == {"policies": ["mine"], "groups": ["Night"]}
+    response = await server.call("read", AT + "users/ann@house.example")
+    assert response.data == {"policies": ["mine"], "groups": ["Night"]}
     listed = {"keys": ["dev/ops", "everyone", "night", "others"]}  # Terraform's provider crashes if a name is cut off
     assert (await server.call("list", AT + "groups")).data == listed
     assert (await server.call("list", AT + "groups", {"after": "dev/ops", "limit": 1})).data == {"keys": ["everyone"]}
 
 
 async def test_too_many_requests_are_no_wrong_password(server, okta):
-    """Okta allows four logins of a user a second."""
+    """Okta allows four logins per user per second."""
     okta.crowded = 1
     await login(server)
 
@@ -154,10 +157,10 @@ async def test_users_are_listed_as_written(server):
 
 async def test_short_and_long_names_are_one_entity(server, okta):
     okta.factors = [TOTP]
-    found = set()
+    entity_ids = set()
     for okta.status in ("SUCCESS", "MFA_REQUIRED"):
-        found |= {(await login(server, name, totp="123456")).auth["entity_id"] for name in (NAME, "ann")}
-    assert len(found) == 1
+        entity_ids |= {(await login(server, name, totp="123456")).auth["entity_id"] for name in (NAME, "ann")}
+    assert len(entity_ids) == 1
 
 
 async def test_another_organization(server, okta):
@@ -179,8 +182,8 @@ async def test_groups_are_external_groups_of_the_identity(server):
 async def test_without_an_api_token_there_are_only_local_groups(server, okta):
     await configure(server, api_token="")
     await server.call("update", AT + "groups/everyone", {"policies": "all"})
-    answer = await login(server)
-    assert (answer.auth["policies"], answer.warnings) == (("default",), [])
+    response = await login(server)
+    assert (response.auth["policies"], response.warnings) == (("default",), [])
     await configure(server, api_token=API_TOKEN)
     okta.groups = []
     assert "no Okta groups found" in (await login(server)).warnings[0]
@@ -233,9 +236,9 @@ async def test_a_push_with_a_number_to_choose(server, okta):
         await server.call("read", AT + "verify/n1", token="")
     waiting = asyncio.create_task(login(server, nonce="n1"))
     async with asyncio.timeout(30):
-        while (shown := await number(server)) is None:  # noqa: ASYNC110
+        while (challenge := await number(server)) is None:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
-    assert shown == {"correct_answer": 42}
+    assert challenge == {"correct_answer": 42}
     await refused(server, "another login of the same user", InvalidRequest, nonce="n2")
     okta.pushes = ["SUCCESS"]
     assert (await waiting).auth["client_token"]
@@ -304,8 +307,8 @@ async def test_the_configuration(server, okta):
     ):  # fmt: skip
         with pytest.raises(InvalidRequest, match=problem):
             await configure(server, **settings)
-    shown = (await server.call("read", AT + "config")).data
-    assert {name: value for name, value in shown.items() if not name.startswith("token_")} == {
+    data = (await server.call("read", AT + "config")).data
+    assert {name: value for name, value in data.items() if not name.startswith("token_")} == {
         **okta.place, "organization": "127", "bypass_okta_mfa": False, "alias_metadata": {},
     }  # fmt: skip
     await server.call("update", "sys/auth/old", {"type": "okta"})
@@ -315,5 +318,5 @@ async def test_the_configuration(server, okta):
         await server.call("update", "auth/old/login/ann", {"password": "x"}, token="")
     old = {"organization": "acme", "token": "t", "production": False, "ttl": "1h", "bypass_okta_mfa": True}
     assert "bypass_okta_mfa is set" in (await server.call("update", "auth/old/config", old)).warnings[0]
-    shown = (await server.call("read", "auth/old/config")).data
-    assert (shown["org_name"], shown["base_url"], shown["ttl"]) == ("acme", "oktapreview.com", 3600)
+    data = (await server.call("read", "auth/old/config")).data
+    assert (data["org_name"], data["base_url"], data["ttl"]) == ("acme", "oktapreview.com", 3600)

@@ -1,4 +1,4 @@
-"""Auth methods of a real OpenBao answer the same here, after its snapshot was taken over."""
+"""The auth methods of a real OpenBao return the same responses after a migration from its snapshot."""
 
 from __future__ import annotations
 
@@ -57,14 +57,14 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Old:
             bao("POST", f"sys/auth/{kind}", {"type": kind})
         for path, body in WRITTEN.items():
             bao("POST", f"auth/{path}", body)
-        made = bao("POST", "auth/approle/role/web/secret-id", {"metadata": '{"host": "a"}'})["data"]
-        bao.held["secret_id"] = made["secret_id"]
+        issued = bao("POST", "auth/approle/role/web/secret-id", {"metadata": '{"host": "a"}'})["data"]
+        bao.held["secret_id"] = issued["secret_id"]
         bao.held["role_id"] = bao("GET", "auth/approle/role/web/role-id")["data"]["role_id"]
         snapshot.write_bytes(bao.raw("GET", "sys/storage/raft/snapshot"))
-        answers = {(f"auth/{path}", "read"): bao("GET", f"auth/{path}")["data"] for path in WRITTEN}
+        responses = {(f"auth/{path}", "read"): bao("GET", f"auth/{path}")["data"] for path in WRITTEN}
         lookup = "auth/approle/role/web/secret-id/lookup"
-        answers[lookup, "update"] = bao("POST", lookup, {"secret_id": made["secret_id"]})["data"]
-    return Old(dict(entries(snapshot)), bao.key, bao.held, answers)
+        responses[lookup, "update"] = bao("POST", lookup, {"secret_id": issued["secret_id"]})["data"]
+    return Old(dict(entries(snapshot)), bao.key, bao.held, responses)
 
 
 @pytest.fixture
@@ -73,26 +73,29 @@ async def server(old: Old) -> AsyncIterator[Server]:
     server.clock.now = time.time()
     await server.start()
     report = await take_over(OldServer(copy, OldBarrier(copy, root_key(copy, unseal_key([old.key])))), server.tenant)
-    assert not [each for each in report.left if each.path.startswith("auth/")]
+    assert not [item for item in report.left if item.path.startswith("auth/")]
     yield server
     await server.core.stop()
 
 
-def normal(shown: Any) -> Any:
-    """Ignore what has no meaning: here, what is empty is never null, and times end with microseconds. OpenBao does not
-    show ocsp_max_retries."""
+def normal(data: Any) -> Any:
+    """Remove irrelevant differences from a response.
+
+    Caveau never returns null for an empty value, and its timestamps have microsecond precision. OpenBao does not return
+    ``ocsp_max_retries``.
+    """
     return {
         name: value[:26].rstrip("0Z") if name.endswith("_time") else value
-        for name, value in shown.items()
+        for name, value in data.items()
         if value and name != "ocsp_max_retries"
     }
 
 
 async def test_everything_is_shown_as_before(old: Old, server: Server) -> None:
-    for (path, op), theirs in old.answers.items():
+    for (path, op), expected in old.answers.items():
         body = {"secret_id": old.held["secret_id"]} if op == "update" else {}
-        ours = json.loads(orjson.dumps((await server.call(op, path, body)).data))
-        assert normal(ours) == normal(theirs), path
+        actual = json.loads(orjson.dumps((await server.call(op, path, body)).data))
+        assert normal(actual) == normal(expected), path
 
 
 async def test_clients_log_in_with_what_they_have(old: Old, server: Server) -> None:

@@ -31,19 +31,19 @@ PRIVATE = OTHER.private_bytes(
 
 @pytest.fixture
 async def server():
-    """Its external groups ``ops`` and ``all`` have policies of their names."""
-    made = await Server().start()
-    made.clock.advance(time.time() - made.clock.time())
-    await made.call("update", "sys/auth/jwt", {"type": "jwt"})
+    """A server whose external groups ``ops`` and ``all`` each have a policy of the same name."""
+    server = await Server().start()
+    server.clock.advance(time.time() - server.clock.time())
+    await server.call("update", "sys/auth/jwt", {"type": "jwt"})
     role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault", "groups_claim": "teams"}
-    await made.call("update", AT + "role/r", role | {"claim_mappings": {"/House/floor": "floor"}})
-    accessor = (await made.call("read", "sys/auth")).data["jwt/"]["accessor"]
+    await server.call("update", AT + "role/r", role | {"claim_mappings": {"/House/floor": "floor"}})
+    accessor = (await server.call("read", "sys/auth")).data["jwt/"]["accessor"]
     for name in ("ops", "all"):
-        group = (await made.call("update", "identity/group", {"type": "external", "policies": name})).data["id"]
+        group = (await server.call("update", "identity/group", {"type": "external", "policies": name})).data["id"]
         alias = {"name": name, "mount_accessor": accessor, "canonical_id": group}
-        await made.call("update", "identity/group-alias", alias)
-    yield made
-    await made.seal()
+        await server.call("update", "identity/group-alias", alias)
+    yield server
+    await server.seal()
 
 
 async def login(server, text, **more):
@@ -66,7 +66,7 @@ def azure():
     """Azure AD and Microsoft Graph at one address, and the CA of its certificate."""
     context, ca = certified()
 
-    def answer(request, body):
+    def handle(request, body):
         host = request.headers["Host"]
         match request.path:
             case "/.well-known/openid-configuration":
@@ -80,7 +80,7 @@ def azure():
                 return {"value": ["ops", "all"]}
         raise AssertionError(request.path)
 
-    with serving(answer, context) as host:
+    with serving(handle, context) as host:
         yield f"https://{host}", ca
 
 
@@ -90,7 +90,7 @@ async def test_users_of_azure_with_too_many_groups_for_a_token(server, azure, ha
     config = {"jwt_validation_pubkeys": "", "oidc_discovery_url": address, "oidc_discovery_ca_pem": ca}
     await configure(server, {"provider": "azure"}, **config)
     text = token(iss=address, **source)
-    async with asyncio.timeout(60):  # the address in the token is not asked
+    async with asyncio.timeout(60):  # the endpoint in the token must not be contacted
         auth = await login(server, text, distributed_claim_access_token="of ann")
     assert set(auth["identity_policies"]) == {"ops", "all"}
     implicit = token(iss=address, hasgroups=True, _claim_names=None)  # of the implicit flow
@@ -104,9 +104,11 @@ async def test_users_of_azure_with_too_many_groups_for_a_token(server, azure, ha
 
 @pytest.fixture
 def google(monkeypatch):
-    """The Directory API, where ann is in "ops", which is in "all", which is in "ops". Returns the key of an account."""
+    """A mock Directory API in which ann is in "ops", and "ops" and "all" contain each other. Yields a service account
+    key.
+    """
 
-    def answer(request, body):
+    def handle(request, body):
         url = urlsplit(request.path)
         query = {name: values[0] for name, values in parse_qs(url.query or body.decode()).items()}
         if url.path == "/token":
@@ -123,7 +125,7 @@ def google(monkeypatch):
             return {"groups": [{"email": "other"}], "nextPageToken": "2"}
         return {"groups": [{"email": {"ann": "ops", "ops": "all", "all": "ops"}.get(query["userKey"], "other")}]}
 
-    with serving(answer) as host:
+    with serving(handle) as host:
         monkeypatch.setattr(gsuite, "_API", f"http://{host}")
         yield {"client_email": "caveau@house.example", "private_key": PRIVATE, "token_uri": f"http://{host}/token"}
 
@@ -165,7 +167,7 @@ def okta():
     """An authorization server of Okta, and the API with the groups of ann."""
     context, ca = certified()
 
-    def answer(request, body):
+    def handle(request, body):
         address = f"https://{request.headers['Host']}"
         match request.path:
             case "/oauth2/default/.well-known/openid-configuration":
@@ -175,18 +177,18 @@ def okta():
         assert (request.path, request.headers["Authorization"]) == ("/api/v1/users/ann/groups", "SSWS key")
         return [{"profile": {"name": name}} for name in ("ops", "all", "everyone")]
 
-    with serving(answer, context) as host:
+    with serving(handle, context) as host:
         yield f"https://{host}/oauth2/default", ca
 
 
 async def test_users_of_okta_with_too_many_groups_for_a_token(server, okta):
     issuer, ca = okta
     config = {"jwt_validation_pubkeys": "", "oidc_discovery_url": issuer, "oidc_discovery_ca_pem": ca}
-    asking = {"provider": "okta", "fetch_groups": True, "api_token": "key", "groups_cap": 2}
+    fetching = {"provider": "okta", "fetch_groups": True, "api_token": "key", "groups_cap": 2}
     few, many, none = (token(iss=issuer, teams=teams) for teams in (["ops"], ["ops", "x"], None))
     for settings, text, groups in (
-        (asking, few, {"ops"}), (asking, many, {"ops", "all"}), (asking, none, {"ops", "all"}),
-        (asking | {"groups_filter": "^a"}, many, {"all"}), (asking | {"fetch_groups": False}, many, {"ops"}),
+        (fetching, few, {"ops"}), (fetching, many, {"ops", "all"}), (fetching, none, {"ops", "all"}),
+        (fetching | {"groups_filter": "^a"}, many, {"all"}), (fetching | {"fetch_groups": False}, many, {"ops"}),
     ):  # fmt: skip
         await configure(server, settings, **config)
         assert set((await login(server, text))["identity_policies"]) == groups
@@ -209,23 +211,23 @@ async def test_a_stored_groups_filter_that_re2_rejects_denies_logins_until_it_is
 @pytest.fixture
 def issuer():
     """The URL of a provider, and the forms that its token endpoint has received."""
-    asked = []
+    forms = []
 
-    def answer(request, body):
+    def handle(request, body):
         address = f"http://{request.headers['Host']}"
         if request.path == "/token":
-            asked.append({name: values[0] for name, values in parse_qs(body.decode()).items()})
+            forms.append({name: values[0] for name, values in parse_qs(body.decode()).items()})
         return {"issuer": address, "jwks_uri": f"{address}/keys", "token_endpoint": f"{address}/token", "keys": []}
 
-    with serving(answer) as host:
-        yield f"http://{host}", asked
+    with serving(handle) as host:
+        yield f"http://{host}", forms
 
 
 async def test_clients_without_a_secret(issuer, monkeypatch, tmp_path):
-    """Public ones, and those that prove the identity of their pod."""
+    """Covers public clients, and clients that authenticate with the workload identity of their pod."""
     await asyncio.to_thread((tmp_path / "token").write_text, "of this pod\n")
     monkeypatch.setenv("AZURE_FEDERATED_TOKEN_FILE", str(tmp_path / "token"))
-    address, asked = issuer
+    address, forms = issuer
     for settings in ({}, {"provider": "azure", "use_workload_identity": True}):
         config = Config(oidc_discovery_url=address, oidc_client_id="app", provider_config=settings)
         config.check()
@@ -239,7 +241,7 @@ async def test_clients_without_a_secret(issuer, monkeypatch, tmp_path):
         await keys.close()
     kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
     public = {"grant_type": "x", "client_id": "app"}
-    assert asked == [public, public | {"client_assertion": "of this pod", "client_assertion_type": kind}]
+    assert forms == [public, public | {"client_assertion": "of this pod", "client_assertion_type": kind}]
 
 
 @pytest.fixture
@@ -250,7 +252,7 @@ def cluster():
 
 @pytest.mark.parametrize("by_pod", [True, False])
 async def test_keys_of_kubernetes(server, cluster, issuer, tmp_path, monkeypatch, by_pod):
-    """It shows them to pods, and to everybody if its administrator allows that."""
+    """Kubernetes serves its keys to pods, and anonymously if its administrator allows that."""
     config = {"jwt_validation_pubkeys": "", "oidc_discovery_url": cluster.address}
     monkeypatch.setattr(pod, "FOLDER", tmp_path)
     if by_pod:
@@ -268,18 +270,20 @@ async def test_keys_of_kubernetes(server, cluster, issuer, tmp_path, monkeypatch
 
 
 async def test_settings_of_other_providers(server):
-    """Terraform's provider sends all that it knows."""
+    """Terraform's provider sends the settings of all providers."""
     settings = {
         "provider": "azure",
         "groups_recurse_max_depth": "1",
         "gsuite_service_account": "key",
         "api_tokn": "key",
     }
-    answer = await server.call("update", AT + "config", {"jwt_validation_pubkeys": pem(), "provider_config": settings})
-    without = "api_tokn, groups_recurse_max_depth, gsuite_service_account"
-    assert answer.warnings == [f"provider_config has settings without effect for azure: {without}"]
-    shown = (await server.call("read", AT + "config")).data["provider_config"]
-    assert shown == {"provider": "azure", "groups_recurse_max_depth": "1"}
+    response = await server.call(
+        "update", AT + "config", {"jwt_validation_pubkeys": pem(), "provider_config": settings}
+    )
+    ignored = "api_tokn, groups_recurse_max_depth, gsuite_service_account"
+    assert response.warnings == [f"provider_config has settings without effect for azure: {ignored}"]
+    data = (await server.call("read", AT + "config")).data["provider_config"]
+    assert data == {"provider": "azure", "groups_recurse_max_depth": "1"}
 
 
 @pytest.mark.parametrize(("settings", "problem"), [

@@ -1,4 +1,4 @@
-"""RADIUS: logins that a real FreeRADIUS checks."""
+"""RADIUS logins against a real FreeRADIUS."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ UNASKED = "the RADIUS server cannot be reached"
 
 @pytest.fixture
 async def server(radius):
-    made = await Server().start()
-    await made.call("update", "sys/auth/radius", {"type": "radius"})
-    await configure(made, host="127.0.0.1", port=radius, secret=SECRET, unregistered_user_policies="visitor,x")
-    yield made
-    await made.seal()
+    server = await Server().start()
+    await server.call("update", "sys/auth/radius", {"type": "radius"})
+    await configure(server, host="127.0.0.1", port=radius, secret=SECRET, unregistered_user_policies="visitor,x")
+    yield server
+    await server.seal()
 
 
 async def configure(server, **settings):
@@ -78,7 +78,7 @@ async def test_who_is_refused(server):
 
 
 async def test_a_question_of_the_server_is_no_wrong_password(server):
-    """It asks for a code. Nobody is locked out for that."""
+    """The server sends an Access-Challenge for a code, which must not count toward a lockout."""
     for _ in range(6):
         await refused(server, "code", "x", "asks for more than this password: 'Enter your code'", InvalidRequest)
     for _ in range(5):
@@ -93,9 +93,9 @@ async def test_attributes_of_the_requests(server):
 
 
 async def test_answers_without_a_message_authenticator(server, caplog):
-    """They could be forged: CVE-2024-3596."""
+    """Such responses could be forged (CVE-2024-3596)."""
     await configure(server, read_timeout=1)
-    while "no Message-Authenticator" not in caplog.text:  # a busy machine may not answer in time
+    while "no Message-Authenticator" not in caplog.text:  # a busy machine may not respond in time
         await refused(server, "old", "x", UNASKED, InvalidRequest)
     await configure(server, require_message_authenticator=False, read_timeout=30)
     await login(server, "old", "x")
@@ -111,8 +111,8 @@ async def test_a_server_that_does_not_answer(server, caplog):
 
 @pytest.fixture
 async def stranger():
-    """A server with the answers ``answers``, in turn. Yields its port and the answers."""
-    answers = []
+    """A fake RADIUS server. Yields its port and a list of functions, which it calls in order to build its responses."""
+    responders = []
 
     class Stranger(asyncio.DatagramProtocol):
         def connection_made(self, transport):
@@ -120,11 +120,11 @@ async def stranger():
 
         def datagram_received(self, data, address):
             request = AuthPacket(packet=data, secret=SECRET.encode())
-            while answers and (answer := answers.pop(0)(request)) is not None:
-                self.transport.sendto(answer, address)
+            while responders and (response := responders.pop(0)(request)) is not None:
+                self.transport.sendto(response, address)
 
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(Stranger, local_addr=("127.0.0.1", 0))
-    yield transport.get_extra_info("sockname")[1], answers
+    yield transport.get_extra_info("sockname")[1], responders
     transport.close()
 
 
@@ -135,35 +135,35 @@ def accept(request, secret=SECRET):
 
 
 def damaged(request):
-    answer = accept(request)
-    return answer[:-1] + bytes([answer[-1] ^ 1])
+    response = accept(request)
+    return response[:-1] + bytes([response[-1] ^ 1])
 
 
 async def test_forged_answers_are_ignored(server, stranger, caplog):
-    port, answers = stranger
+    port, responders = stranger
     forged = [lambda request: b"x", lambda request: accept(request, "guess"), damaged]
-    answers += [*forged, accept]
+    responders += [*forged, accept]
     await configure(server, port=port, read_timeout=30)
     await login(server)
     await configure(server, read_timeout=1)
-    answers += forged
+    responders += forged
     await refused(server, "ann", "correct-horse", UNASKED, InvalidRequest)
     assert "wrong signature" in caplog.text
 
 
 async def test_a_lost_packet_is_sent_again(server, stranger, monkeypatch):
     monkeypatch.setattr(client, "_SEND_AGAIN", 0.01)
-    port, answers = stranger
-    answers += [lambda request: None, accept]
+    port, responders = stranger
+    responders += [lambda request: None, accept]
     await configure(server, port=port)
     await login(server)
 
 
 async def test_a_password_is_sent_once_even_if_the_login_runs_again(server, stranger, monkeypatch):
     """It may be a one-time password."""
-    port, answers = stranger
+    port, responders = stranger
     await configure(server, port=port)
-    answers.append(accept)
+    responders.append(accept)
     commit, conflicts = type(server.tenant.store).commit, [Conflict("another request")]
 
     async def conflicting(store, txn):
@@ -179,7 +179,7 @@ async def test_a_password_is_sent_once_even_if_the_login_runs_again(server, stra
 async def test_a_closed_port_or_an_unknown_host(server, caplog):
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
         asyncio.DatagramProtocol, ("127.0.0.1", 0), ("127.0.0.1", 1)
-    )  # whose port nobody else can take, and which is closed to all but port 1
+    )  # keeps the port reserved, but accepts packets only from port 1
     port = transport.get_extra_info("sockname")[1]
     await configure(server, port=port)
     await refused(server, "ann", "correct-horse", UNASKED, InvalidRequest)
@@ -222,9 +222,9 @@ async def test_settings_that_make_no_sense_are_refused(server):
 
 
 async def test_what_is_shown(server, radius):
-    shown = (await server.call("read", AT + "config")).data
-    own = {name: value for name, value in shown.items() if not name.startswith("token_")}
-    assert own == {
+    data = (await server.call("read", AT + "config")).data
+    settings = {name: value for name, value in data.items() if not name.startswith("token_")}
+    assert settings == {
         "host": "127.0.0.1", "port": radius, "unregistered_user_policies": ("visitor", "x"), "dial_timeout": 10,
         "read_timeout": 10, "nas_port": 10, "nas_identifier": "", "require_message_authenticator": True,
         "alias_metadata": {},

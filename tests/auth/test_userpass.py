@@ -20,8 +20,8 @@ async def server():
     return server
 
 
-async def login(server, name="ann", password="open sesame", **incoming):
-    return (await server.call("update", LOGIN + name, {"password": password}, token="", **incoming)).auth
+async def login(server, name="ann", password="open sesame", **request_fields):
+    return (await server.call("update", LOGIN + name, {"password": password}, token="", **request_fields)).auth
 
 
 async def test_the_right_password_opens(server):
@@ -32,13 +32,13 @@ async def test_the_right_password_opens(server):
 
 
 async def test_policies_can_use_the_alias_metadata_of_a_user(server):
-    """As in Vault, an alias gets it with the first login, and keeps what it has from then on."""
+    """As in Vault, an alias receives the metadata at the first login, and later logins do not change it."""
     accessor = (await server.call("read", "sys/auth/userpass")).data["accessor"]
     await server.call("update", "sys/mounts/kv-v1", {"type": "kv"})
     team = f"identity.entity.aliases.{accessor}.custom_metadata.team"
     await server.policy("p", f'path "kv-v1/{{{{{team}}}}}" {{ policy = "write" }}')
-    for given in ({"team": "blue"}, "team=red"):
-        await server.call("update", USERS + "ann", {"alias_metadata": given})
+    for metadata in ({"team": "blue"}, "team=red"):
+        await server.call("update", USERS + "ann", {"alias_metadata": metadata})
         token = (await login(server))["client_token"]
         await server.call("update", "kv-v1/blue", {"a": "b"}, token)
         with pytest.raises(PermissionDenied):
@@ -49,25 +49,25 @@ async def test_policies_can_use_the_alias_metadata_of_a_user(server):
 
 
 async def test_a_login_says_that_the_password_has_to_be_changed(server):
-    async def said():
-        answer = await server.call("update", LOGIN + "ann", {"password": "first"}, token="")
-        shown = (await server.call("read", USERS + "ann")).data
-        assert shown.get("must_change_password") == (answer.data or {}).get("must_change_password")
-        return answer.data
+    async def login_data():
+        response = await server.call("update", LOGIN + "ann", {"password": "first"}, token="")
+        user = (await server.call("read", USERS + "ann")).data
+        assert user.get("must_change_password") == (response.data or {}).get("must_change_password")
+        return response.data
 
     temporary = {"password": "first", "must_change_password": True}
     for path in (USERS + "ann", USERS + "ann/password"):
         await server.call("update", path, temporary)
-        assert await said() == {"must_change_password": True}
+        assert await login_data() == {"must_change_password": True}
         await server.call("update", USERS + "ann", {"token_policies": "q"})
-        assert await said()
+        assert await login_data()
         with pytest.raises(InvalidRequest, match="choose another"):
             await server.call("update", USERS + "ann/change-password", {"password": "first", "new_password": "first"})
         await server.call("update", USERS + "ann/change-password", {"password": "first", "new_password": "own"})
         await server.call("update", USERS + "ann/change-password", {"password": "own", "new_password": "first"})
-        assert await said() is None
+        assert await login_data() is None
     await server.call("update", USERS + "ann", {"must_change_password": True})
-    assert await said()
+    assert await login_data()
 
 
 @pytest.mark.advisory("HCSEC-2025-15", "CVE-2025-6011", "CVE-2025-54999")
@@ -102,12 +102,12 @@ async def test_case_of_a_name_does_not_matter(server):
 
 async def test_a_login_from_elsewhere(server, caplog):
     await server.call("update", USERS + "ann", {"token_bound_cidrs": "10.0.0.0/8"})
-    answers = set()
-    for password in ("open sesame", "guess"):  # nobody there can try passwords
-        with pytest.raises(InvalidCredentials) as refused:
+    errors = set()
+    for password in ("open sesame", "guess"):  # the error must not reveal whether the password is right
+        with pytest.raises(InvalidCredentials) as caught:
             await login(server, password=password)
-        answers.add((refused.value.status, str(refused.value)))
-    assert len(answers) == 1
+        errors.add((caught.value.status, str(caught.value)))
+    assert len(errors) == 1
     assert "the user may not log in from 127.0.0.1" in caplog.text
     assert await login(server, remote_address="10.1.2.3")
 
@@ -121,9 +121,9 @@ async def test_a_token_bound_to_the_address_of_its_login(server):
 
 
 async def test_nothing_shows_the_password(server):
-    shown = (await server.call("read", USERS + "ann")).data
-    assert "sesame" not in str(shown)
-    assert not [key for key in shown if "pass" in key]
+    data = (await server.call("read", USERS + "ann")).data
+    assert "sesame" not in str(data)
+    assert not [key for key in data if "pass" in key]
     stored = await server.tenant.store.get(server.tenant.router.get("auth/userpass/").prefix + "user/ann")
     assert b"sesame" not in stored
 
@@ -134,13 +134,13 @@ async def test_a_hash_from_elsewhere(server):
     assert await login(server, "old", "from another system")
     await server.call("update", USERS + "old/password", {"password_hash": f"{hashed}\n"})
     assert await login(server, "old", "from another system")
-    long = bcrypt.hashpw(b"x" * 72, bcrypt.gensalt(4)).decode()  # all that older programs took of a longer one
+    long = bcrypt.hashpw(b"x" * 72, bcrypt.gensalt(4)).decode()  # older bcrypt libraries truncate passwords to 72 bytes
     await server.call("update", USERS + "old/password", {"password_hash": long})
     assert await login(server, "old", "x" * 80)
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("params", "message"),
     [
         ({}, "must provide either"),
         ({"password": "a", "password_hash": "b"}, "only one of"),
@@ -151,10 +151,10 @@ async def test_a_hash_from_elsewhere(server):
         ({"password": "é" * 37}, "more than 72 bytes"),
     ],
 )
-async def test_passwords_that_are_refused(server, given, told):
+async def test_passwords_that_are_refused(server, params, message):
     for path in (USERS + "new", USERS + "ann/password"):
-        with pytest.raises(InvalidRequest, match=told):
-            await server.call("update", path, given)
+        with pytest.raises(InvalidRequest, match=message):
+            await server.call("update", path, params)
     with pytest.raises(NotFound):
         await server.call("read", USERS + "new")
     assert await login(server)
@@ -228,7 +228,7 @@ async def test_a_hash_may_include_a_line_end(server):
 
 
 async def test_people_keep_their_own_login_in_order(server):
-    """With the rules that the web page writes: a new password, and an end to what is logged in elsewhere."""
+    """The policy is the one that the UI writes. It lets users change their password and revoke their other sessions."""
     accessor = (await server.call("read", "sys/auth/userpass")).data["accessor"]
     name = f"{{{{identity.entity.aliases.{accessor}.name}}}}"
     await server.policy(
@@ -248,12 +248,12 @@ async def test_people_keep_their_own_login_in_order(server):
     with pytest.raises(PermissionDenied):
         await server.call("update", USERS + "bob/change-password", {"password": "x", "new_password": "y"}, laptop)
 
-    (there,) = (await server.call("list", f"sys/leases/lookup/{LOGIN}ann", token=laptop)).data["keys"]
+    (laptop_lease,) = (await server.call("list", f"sys/leases/lookup/{LOGIN}ann", token=laptop)).data["keys"]
     phone = (await login(server, password="n"))["client_token"]
     with pytest.raises(PermissionDenied):
         await server.call("list", f"sys/leases/lookup/{LOGIN}bob", token=phone)
-    await server.call("update", f"sys/leases/revoke/{LOGIN}ann/{there}", {"sync": True}, phone)
-    assert [await server.alive(each) for each in (laptop, phone, bob)] == [False, True, True]
+    await server.call("update", f"sys/leases/revoke/{LOGIN}ann/{laptop_lease}", {"sync": True}, phone)
+    assert [await server.alive(token) for token in (laptop, phone, bob)] == [False, True, True]
 
 
 async def test_the_old_password_cannot_be_guessed_to_change_it(server):
@@ -262,6 +262,6 @@ async def test_the_old_password_cannot_be_guessed_to_change_it(server):
     for _ in range(5):
         with pytest.raises(InvalidCredentials):
             await server.call("update", USERS + "ann/change-password", guess, token)
-    with pytest.raises(PermissionDenied):  # locked out, although it is right
+    with pytest.raises(PermissionDenied):  # locked out, although the password is correct
         await server.call("update", USERS + "ann/change-password", guess | {"password": "open sesame"}, token)
     await server.call("update", USERS + "ann/password", {"password": "by an administrator"})

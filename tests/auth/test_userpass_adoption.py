@@ -1,4 +1,4 @@
-"""Users of Vault and OpenBao log in with their passwords."""
+"""Users still log in with their passwords after a migration from Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -25,25 +25,25 @@ async def test_users_keep_their_passwords_and_settings(server):
     assert (auth["policies"], auth["lease_duration"]) == (("app", "default"), 3600)
     with pytest.raises(InvalidCredentials):
         await login(server, "ann", "wrong")
-    shown = (await server.call("read", "auth/userpass/users/ann")).data
-    assert shown["token_bound_cidrs"] == ["127.0.0.0/8"]
-    assert shown["token_type"] == "service"
-    assert "policies" not in shown
+    data = (await server.call("read", "auth/userpass/users/ann")).data
+    assert data["token_bound_cidrs"] == ["127.0.0.0/8"]
+    assert data["token_type"] == "service"
+    assert "policies" not in data
 
 
 async def test_older_names_count_if_the_newer_ones_are_empty(server):
     old = {"PasswordHash": HASH, "Policies": ["a"], "TTL": 60 * 10**9, "MaxTTL": 90 * 10**9, "BoundCIDRs": ["::1"]}
     both = old | {"token_policies": ["b"], "token_ttl": 0}
     await adopt_mount(server, "userpass", {"user/old": old, "user/both": both}, table="auth")
-    shown = (await server.call("read", "auth/userpass/users/old")).data
-    assert shown["policies"] == shown["token_policies"] == ("a",)
-    assert (shown["ttl"], shown["token_max_ttl"], shown["bound_cidrs"]) == (60, 90, ["::1"])
-    shown = (await server.call("read", "auth/userpass/users/both")).data
-    assert (shown["token_policies"], shown["token_ttl"]) == (("b",), 60)
+    data = (await server.call("read", "auth/userpass/users/old")).data
+    assert data["policies"] == data["token_policies"] == ("a",)
+    assert (data["ttl"], data["token_max_ttl"], data["bound_cidrs"]) == (60, 90, ["::1"])
+    data = (await server.call("read", "auth/userpass/users/both")).data
+    assert (data["token_policies"], data["token_ttl"]) == (("b",), 60)
 
 
 async def test_passwords_that_were_not_hashed(server):
     users = {"user/first": {"Password": "secret", "PasswordHash": None}, "user/none": {"PasswordHash": None}}
     report = await adopt_mount(server, "userpass", users, table="auth", server_version="1.13.2")
     assert await login(server, "first")
-    assert [each.path for each in report.left] == ["auth/userpass/users/none"]
+    assert [item.path for item in report.left] == ["auth/userpass/users/none"]

@@ -1,4 +1,4 @@
-"""Running ``caveau`` in this process, with no settings but the test's, and the real ``bao`` beside it."""
+"""Fixtures that run ``caveau`` in this process with a clean environment, and the real ``bao`` for comparison."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ Runner = Callable[..., Ran]
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An empty home directory, and an environment that says nothing."""
+    """An empty home directory, and an environment without Vault or OpenBao variables."""
     for name in list(os.environ):
         if name.startswith(("BAO_", "VAULT_")) or name == "NO_COLOR":
             monkeypatch.delenv(name)
@@ -48,7 +48,10 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def caveau(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Iterator[Runner]:
-    """Run one command line in this process. ``stdin`` is what it reads there, and ``typed`` if that is a terminal."""
+    """A function that runs one command line in this process.
+
+    ``stdin`` is piped input. ``typed`` is used instead to simulate input from a terminal.
+    """
 
     def run(*argv: str, stdin: str | bytes = "", typed: str | None = None) -> Ran:
         stdin = stdin if typed is None else typed
@@ -65,14 +68,14 @@ def caveau(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) 
 
 @pytest.fixture(scope="session")
 def server() -> Iterator[Server]:
-    """A real ``bao server -dev``, shared."""
+    """A real ``bao server -dev`` that all tests share."""
     with bao_server() as running:
         yield running
 
 
 @pytest.fixture
 def at_server(server: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
-    """Commands go to the shared server, with its root token."""
+    """Point commands at the shared server, with its root token."""
     monkeypatch.setenv("VAULT_ADDR", server.address)
     monkeypatch.setenv("VAULT_TOKEN", server.token)
     return server
@@ -80,11 +83,11 @@ def at_server(server: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
 
 @pytest.fixture
 def bao() -> Runner:
-    """Run the real ``bao`` in the test's environment."""
+    """A function that runs the real ``bao`` in the test's environment."""
 
     def run(*argv: str, stdin: str = "") -> Ran:
-        done = subprocess.run([bao_binary(), *argv], input=stdin, capture_output=True, text=True)
-        return Ran(done.returncode, done.stdout, done.stderr)
+        result = subprocess.run([bao_binary(), *argv], input=stdin, capture_output=True, text=True)
+        return Ran(result.returncode, result.stdout, result.stderr)
 
     return run
 
@@ -96,12 +99,12 @@ class Files(NamedTuple):
 
 @pytest.fixture(scope="module")
 def certificate(tmp_path_factory: pytest.TempPathFactory) -> Files:
-    """A server's certificate, by a CA of which nobody has the certificate."""
+    """A server certificate and its key. The certificate of the issuing CA is not available."""
     directory = tmp_path_factory.mktemp("tls")
     key = ec.generate_private_key(ec.SECP256R1())
     name, ca = (x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)]) for text in ("vault.example", "CA"))
     now = datetime.datetime.now(datetime.UTC)
-    made = (
+    cert = (
         x509.CertificateBuilder().subject_name(name).issuer_name(ca).public_key(key.public_key()).serial_number(1)
         .not_valid_before(now - datetime.timedelta(days=1)).not_valid_after(now + datetime.timedelta(days=1))
         .add_extension(x509.SubjectAlternativeName([
@@ -110,7 +113,7 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> Files:
         .sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     )  # fmt: skip
     cert_file, key_file = directory / "cert.pem", directory / "key.pem"
-    cert_file.write_bytes(made.public_bytes(serialization.Encoding.PEM))
+    cert_file.write_bytes(cert.public_bytes(serialization.Encoding.PEM))
     key_file.write_bytes(key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     ))  # fmt: skip

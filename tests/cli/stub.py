@@ -1,4 +1,4 @@
-"""A tiny HTTP server that answers as told and remembers what it was asked."""
+"""A small HTTP server that returns canned responses and records the requests it receives."""
 
 from __future__ import annotations
 
@@ -26,12 +26,14 @@ class Answer(NamedTuple):
 
 
 class Stub:
-    """``answers`` are used up from the front; the last one stays. ``address`` is where it listens."""
+    """The state of a stub server that listens at ``address``. ``responses`` are returned in order, and the last one
+    repeats.
+    """
 
-    def __init__(self, answers: list[Answer]) -> None:
-        self.answers = list(answers)
+    def __init__(self, responses: list[Answer]) -> None:
+        self.answers = list(responses)
         self.asked: list[Asked] = []
-        self.raw: list[bytes] = []  # bodies, to the byte
+        self.raw: list[bytes] = []  # the exact request bodies
         self.address = ""
 
     def next(self) -> Answer:
@@ -43,7 +45,7 @@ class _Threaded(socketserver.ThreadingMixIn, socketserver.TCPServer):
     allow_reuse_address = True
 
     def handle_error(self, *_: object) -> None:
-        """A client that hangs up in the middle of a handshake is part of the tests."""
+        """Ignore errors: some tests disconnect in the middle of a handshake on purpose."""
 
 
 class _Unix(socketserver.ThreadingMixIn, socketserver.UnixStreamServer):
@@ -60,14 +62,14 @@ def _handler(stub: Stub) -> type[BaseHTTPRequestHandler]:
             stub.raw.append(raw)
             headers = {name.lower(): "\n".join(self.headers.get_all(name, [])) for name in self.headers}
             stub.asked.append(Asked(self.command, self.path, headers, json.loads(raw) if raw else None))
-            answer = stub.next()
+            response = stub.next()
             body = (
                 b""
-                if answer.body is None
-                else (answer.body if isinstance(answer.body, bytes) else json.dumps(answer.body).encode())
+                if response.body is None
+                else (response.body if isinstance(response.body, bytes) else json.dumps(response.body).encode())
             )
-            self.send_response(answer.status)
-            for name, value in answer.headers.items():
+            self.send_response(response.status)
+            for name, value in response.headers.items():
                 self.send_header(name, value)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
@@ -76,7 +78,7 @@ def _handler(stub: Stub) -> type[BaseHTTPRequestHandler]:
         do_GET = do_PUT = do_POST = do_DELETE = do_PATCH = _serve
 
         def log_message(self, *_: object) -> None:
-            """Quiet."""
+            """Suppress request logging."""
 
         def address_string(self) -> str:
             return "stub"
@@ -85,8 +87,9 @@ def _handler(stub: Stub) -> type[BaseHTTPRequestHandler]:
 
 
 @contextlib.contextmanager
-def serving(*answers: Answer, tls: ssl.SSLContext | None = None, unix: str = "") -> Iterator[Stub]:
-    stub = Stub(list(answers) or [Answer()])
+def serving(*responses: Answer, tls: ssl.SSLContext | None = None, unix: str = "") -> Iterator[Stub]:
+    """Run a stub server that returns ``responses``, on loopback or on the Unix socket ``unix``."""
+    stub = Stub(list(responses) or [Answer()])
     server: socketserver.BaseServer
     if unix:
         server = _Unix(unix, _handler(stub))

@@ -50,7 +50,7 @@ def test_wrapping_data_needs_no_flag() -> None:
         client(stub).write("sys/wrapping/wrap", {"a": "b"})
         client(stub, "-wrap-ttl=1m").write("/sys/wrapping/wrap", {"a": "b"})
         client(stub).write("sys/wrapping/rewrap", {"token": "t"})
-    assert [asked.headers.get("x-vault-wrap-ttl") for asked in stub.asked] == ["5m", "1m0s", None]
+    assert [request.headers.get("x-vault-wrap-ttl") for request in stub.asked] == ["5m", "1m0s", None]
 
 
 @pytest.mark.parametrize("words", [
@@ -64,9 +64,9 @@ def test_a_wrapped_answer_is_not_taken_for_an_empty_one(
     with serving(Answer(200, {"data": None, "wrap_info": {"token": "hvs.w", "ttl": 60}})) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         monkeypatch.setenv("VAULT_WRAP_TTL", "1m")
-        ran = caveau(*words)
-    assert (ran.code, ran.out) == (2, "")
-    assert "the answer is wrapped" in ran.err
+        result = caveau(*words)
+    assert (result.code, result.out) == (2, "")
+    assert "the answer is wrapped" in result.err
 
 
 def test_a_wrapped_unlock_key_is_not_lost(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -83,13 +83,13 @@ def test_the_unlock_key_stays_out_of_other_requests() -> None:
 
 def test_verbs_paths_and_bodies() -> None:
     with serving(Answer(200, {"data": {"a": 1}})) as stub:
-        made = client(stub)
-        made.write("a b/c%", {"k": "é"})
-        made.patch("p", {"k": None})
-        made.list("l/", {"after": "x"})
-        made.list("l", scan=True)
-        made.delete("d", {"versions": ["1", "2"]})
-    assert [(asked.method, asked.path, asked.body) for asked in stub.asked] == [
+        api = client(stub)
+        api.write("a b/c%", {"k": "é"})
+        api.patch("p", {"k": None})
+        api.list("l/", {"after": "x"})
+        api.list("l", scan=True)
+        api.delete("d", {"versions": ["1", "2"]})
+    assert [(request.method, request.path, request.body) for request in stub.asked] == [
         ("PUT", "/v1/a%20b/c%25", {"k": "é"}), ("PATCH", "/v1/p", {"k": None}),
         ("GET", "/v1/l?after=x&list=true", None),
         ("GET", "/v1/l?scan=true", None), ("DELETE", "/v1/d?versions=1&versions=2", None),
@@ -151,9 +151,9 @@ def test_a_404_of_another_web_server_does_not_mean_that_there_is_nothing(
 ) -> None:
     with serving(Answer(404, body)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau(*words)
-    assert (ran.code, ran.out) == (2, "")
-    assert f"There is no Vault server at {stub.address}. Check VAULT_ADDR." in ran.err
+        result = caveau(*words)
+    assert (result.code, result.out) == (2, "")
+    assert f"There is no Vault server at {stub.address}. Check VAULT_ADDR." in result.err
 
 
 @pytest.mark.parametrize("words", ASKING, ids=" ".join)
@@ -161,21 +161,21 @@ def test_an_address_that_ends_with_v1_is_explained(
     caveau: Runner, at_server: Server, monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...]
 ) -> None:
     monkeypatch.setenv("VAULT_ADDR", f"{at_server.address}/v1")
-    ran = caveau(*words)
-    assert (ran.code, ran.out) == (2, "")
-    assert f"no Vault server at {at_server.address}/v1, but perhaps at {at_server.address}. Check" in ran.err
+    result = caveau(*words)
+    assert (result.code, result.out) == (2, "")
+    assert f"no Vault server at {at_server.address}/v1, but perhaps at {at_server.address}. Check" in result.err
 
 
 def test_a_404_without_a_body_can_be_of_a_vault_server(caveau: Runner, at_server: Server) -> None:
-    ran = caveau("kv", "metadata", "patch", "-max-versions=2", "secret/none")
-    assert ran.code == 2
-    assert "no Vault server" not in ran.err
+    result = caveau("kv", "metadata", "patch", "-max-versions=2", "secret/none")
+    assert result.code == 2
+    assert "no Vault server" not in result.err
 
 
 def test_below_the_path_of_a_proxy_nothing_is_still_nothing() -> None:
     with serving(Answer(404, {"errors": []}), Answer(503, {"initialized": True, "sealed": True})) as stub:
         assert Client(Settings.of(flags(f"-address={stub.address}/vault"))).read("x") is None
-    assert [asked.path for asked in stub.asked] == ["/vault/v1/x", "/vault/v1/sys/health"]
+    assert [request.path for request in stub.asked] == ["/vault/v1/x", "/vault/v1/sys/health"]
     assert "x-vault-token" not in stub.asked[1].headers
 
 
@@ -185,16 +185,16 @@ def test_what_every_server_has_cannot_be_missing(
 ) -> None:
     with serving(Answer(404, {"errors": []})) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau(*words)
-    assert (ran.code, ran.out) == (2, "")
+        result = caveau(*words)
+    assert (result.code, result.out) == (2, "")
 
 
 def test_an_answer_without_an_envelope_is_data() -> None:
     with serving(Answer(200, {"active": False}), Answer(200, {"warnings": ["w"]}), Answer(200, {})) as stub:
-        asked = client(stub)
-        assert asked.write("identity/oidc/introspect") == {"data": {"active": False}}
-        assert asked.read("x") == {"warnings": ["w"]}
-        assert asked.read("x") == {}
+        api = client(stub)
+        assert api.write("identity/oidc/introspect") == {"data": {"active": False}}
+        assert api.read("x") == {"warnings": ["w"]}
+        assert api.read("x") == {}
 
 
 def test_a_redirect_is_followed_with_method_body_and_token(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -203,9 +203,9 @@ def test_a_redirect_is_followed_with_method_body_and_token(monkeypatch: pytest.M
         moved = Answer(307, None, {"Location": f"{leader.address}/v1/x?q=1"})
         with serving(moved) as standby:
             assert client(standby).write("x", {"k": 1}) == {"data": {"a": 1}}
-            asked = leader.asked[0]
-            assert (asked.method, asked.path, asked.body) == ("PUT", "/v1/x?q=1", {"k": 1})
-            assert asked.headers["x-vault-token"] == "hvs.t"
+            request = leader.asked[0]
+            assert (request.method, request.path, request.body) == ("PUT", "/v1/x?q=1", {"k": 1})
+            assert request.headers["x-vault-token"] == "hvs.t"
             with pytest.raises(ClientError, match="-disable-redirects"):
                 client(standby, "-disable-redirects").write("x", {"k": 1})
     with serving(Answer(307, None, {"Location": "/v1/x"})) as loop, pytest.raises(ClientError, match="more than once"):
@@ -226,8 +226,8 @@ def test_retries_only_where_asked_for(monkeypatch: pytest.MonkeyPatch) -> None:
         assert len(stub.asked) == 1
     monkeypatch.setenv("VAULT_MAX_RETRIES", "3")
     slept: list[float] = []
-    refusals = [Answer(status, {"errors": []}) for status in (500, 412, 429)]
-    with serving(*refusals, Answer(200, {"data": {}})) as stub:
+    errors = [Answer(status, {"errors": []}) for status in (500, 412, 429)]
+    with serving(*errors, Answer(200, {"data": {}})) as stub:
         assert client(stub, slept=slept).read("x") == {"data": {}}
         assert len(stub.asked) == 4
     assert len(slept) == 3
@@ -301,8 +301,8 @@ def test_a_client_certificate_is_shown(certificate: Files) -> None:
             client(stub, trust).read("x")
         with pytest.raises(ClientError, match="its key must be set together"):
             client(stub, trust, f"-client-cert={certificate.cert}").read("x")
-        own = (f"-client-cert={certificate.cert}", f"-client-key={certificate.key}")
-        assert client(stub, trust, *own).read("x") == {"data": {"a": 1}}
+        client_cert = (f"-client-cert={certificate.cert}", f"-client-key={certificate.key}")
+        assert client(stub, trust, *client_cert).read("x") == {"data": {"a": 1}}
 
 
 def test_a_wrong_tls_file_is_named(https: Stub, certificate: Files) -> None:
@@ -424,13 +424,13 @@ def test_numbers_are_sent_as_they_were_written() -> None:
 
 
 def test_an_unknown_namespace_is_an_error() -> None:
-    answer = Answer(404, {"errors": ["namespace not found"]})
-    with serving(answer) as stub, pytest.raises(APIError, match="namespace not found"):
+    response = Answer(404, {"errors": ["namespace not found"]})
+    with serving(response) as stub, pytest.raises(APIError, match="namespace not found"):
         client(stub, "-namespace=old").read("secret/app")
 
 
-@pytest.mark.parametrize(("name", "named"), [("jürgen", True), ("ann@example.net", True), ("juergen", False)])
-def test_a_name_that_the_server_cannot_have_is_explained(name: str, named: bool) -> None:
+@pytest.mark.parametrize(("name", "has_hint"), [("jürgen", True), ("ann@example.net", True), ("juergen", False)])
+def test_a_name_that_the_server_cannot_have_is_explained(name: str, has_hint: bool) -> None:
     with serving(Answer(404, {"errors": ["unsupported path"]})) as stub, pytest.raises(APIError) as caught:
         client(stub).write(f"auth/userpass/users/{name}", {})
-    assert ("Most names can only have the letters a to z" in str(caught.value)) == named
+    assert ("Most names can only have the letters a to z" in str(caught.value)) == has_hint

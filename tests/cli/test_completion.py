@@ -1,4 +1,4 @@
-"""Completion of commands and flags, as bash asks for it."""
+"""Shell completion of commands and flags, as bash invokes it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from caveau.cli.completion import completions
 
 
 @pytest.mark.parametrize(
-    ("line", "found"),
+    ("line", "expected"),
     [
         ("caveau un", ["unwrap"]),
         ("caveau  kv me", ["metadata"]),
@@ -25,8 +25,8 @@ from caveau.cli.completion import completions
         ("caveau logn ", []),
     ],
 )
-def test_commands_and_flags_are_completed(line: str, found: list[str]) -> None:
-    assert completions(line, len(line)) == found
+def test_commands_and_flags_are_completed(line: str, expected: list[str]) -> None:
+    assert completions(line, len(line)) == expected
 
 
 def test_only_the_text_before_the_cursor_counts() -> None:
@@ -34,9 +34,11 @@ def test_only_the_text_before_the_cursor_counts() -> None:
 
 
 def test_the_program_answers_the_shell() -> None:
-    asked = os.environ | {"COMP_LINE": "caveau stat", "COMP_POINT": "11"}
-    done = subprocess.run([sys.executable, "-m", "caveau", "caveau", "stat", "caveau"], capture_output=True, env=asked)
-    assert (done.returncode, done.stdout) == (0, b"status\n")
+    environment = os.environ | {"COMP_LINE": "caveau stat", "COMP_POINT": "11"}
+    result = subprocess.run(
+        [sys.executable, "-m", "caveau", "caveau", "stat", "caveau"], capture_output=True, env=environment
+    )
+    assert (result.returncode, result.stdout) == (0, b"status\n")
 
 
 def test_completion_is_installed_for_each_shell_and_removed_again(tmp_path: Path) -> None:
@@ -44,26 +46,26 @@ def test_completion_is_installed_for_each_shell_and_removed_again(tmp_path: Path
     for name, text in before.items():
         (tmp_path / name).write_text(text)
     (tmp_path / ".config" / "fish").mkdir(parents=True)
-    program = Path(sys.executable).with_name("caveau")
-    surroundings = os.environ | {"HOME": str(tmp_path), "SHELL": "/bin/bash"}
+    binary = Path(sys.executable).with_name("caveau")
+    environment = os.environ | {"HOME": str(tmp_path), "SHELL": "/bin/bash"}
 
     def run(*words: str) -> str:
-        return subprocess.run(words, check=True, capture_output=True, text=True, env=surroundings).stdout
+        return subprocess.run(words, check=True, capture_output=True, text=True, env=environment).stdout
 
     for _ in range(2):  # a second time changes nothing
-        run(str(program), "-autocomplete-install")
+        run(str(binary), "-autocomplete-install")
     assert run("bash", "--rcfile", str(tmp_path / ".bashrc"), "-ic", "alias ll; complete -p caveau").splitlines() == [
         "alias ll='ls -l'",
-        f"complete -o default -C '{program}' caveau",
+        f"complete -o default -C '{binary}' caveau",
     ]
     assert (tmp_path / ".zshrc").read_text().splitlines() == [
         "# mine",
         "autoload -U +X bashcompinit && bashcompinit",
-        f"complete -o default -C {program} caveau",
+        f"complete -o default -C {binary} caveau",
     ]
     fish = tmp_path / ".config" / "fish" / "completions" / "caveau.fish"
-    assert str(program) in fish.read_text()
-    run(str(program), "-autocomplete-uninstall")
+    assert str(binary) in fish.read_text()
+    run(str(binary), "-autocomplete-uninstall")
     assert (tmp_path / ".bashrc").read_text() == "alias ll='ls -l'\n"
     assert "caveau" not in (tmp_path / ".zshrc").read_text()
     assert not fish.exists()

@@ -1,4 +1,4 @@
-"""The secrets of a dev server are as people have written them."""
+"""The seed secrets of a dev server keep their values exactly as written."""
 
 from __future__ import annotations
 

@@ -55,13 +55,13 @@ def test_wrap_rows_show_go_time() -> None:
 
 
 def test_machine_form_has_the_originals_keys_and_order() -> None:
-    shown = envelope.machine(SECRET | {"data": {"b": 1, "a": {"d": 1, "c": 2}}, "auth": AUTH, "mount_type": "kv"})
-    assert list(shown) == ["request_id", "lease_id", "lease_duration", "renewable", "data", "warnings", "auth",
+    output = envelope.machine(SECRET | {"data": {"b": 1, "a": {"d": 1, "c": 2}}, "auth": AUTH, "mount_type": "kv"})
+    assert list(output) == ["request_id", "lease_id", "lease_duration", "renewable", "data", "warnings", "auth",
                            "mount_type"]  # fmt: skip
-    assert list(shown["data"]) == ["a", "b"]
-    assert list(shown["data"]["a"]) == ["c", "d"]
-    assert "token_type" not in shown["auth"]
-    assert "num_uses" not in shown["auth"]
+    assert list(output["data"]) == ["a", "b"]
+    assert list(output["data"]["a"]) == ["c", "d"]
+    assert "token_type" not in output["auth"]
+    assert "num_uses" not in output["auth"]
 
 
 @pytest.mark.parametrize(
@@ -82,5 +82,5 @@ def test_field(name: str, value: Any) -> None:
      ({"data": None, "metadata": {"version": 3}}, None), (None, None)],
 )  # fmt: skip
 def test_the_field_data_is_the_secret(data: Any, value: Any) -> None:
-    """Without the metadata that version 2 of the key-value engine has beside it."""
+    """The metadata that KV version 2 returns next to it is left out."""
     assert envelope.field(SECRET | {"data": data}, "data") == value

@@ -1,4 +1,4 @@
-"""Flags are read as Go reads them."""
+"""Flags are parsed as Go parses them."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ def test_a_bad_environment_value_names_its_variable(monkeypatch: pytest.MonkeyPa
 
 
 def test_an_empty_number_is_none() -> None:
-    """From a shell variable that is not set: ``-ttl="$TTL"``."""
+    """This happens with ``-ttl="$TTL"`` if the variable is unset."""
     flags, rest = parse(DECLARED, ["-ttl=", "-cas", "", "-threshold=", "path"])
     assert [flags.number(name) for name in ("ttl", "cas", "threshold")] == [0, 0, 0]
     assert not flags.given("ttl")
@@ -123,9 +123,9 @@ def test_late_flags_are_found_except_those_read_anywhere() -> None:
 
 @given(st.text(min_size=1), st.lists(st.text()))
 def test_any_value_survives(value: str, rest: list[str]) -> None:
-    flags, left = parse(DECLARED, ["-format", value, "--", *rest])
+    flags, remaining = parse(DECLARED, ["-format", value, "--", *rest])
     assert flags.text("format") == value
-    assert left == rest
+    assert remaining == rest
 
 
 @given(st.lists(st.text(alphabet="-=abf123x", max_size=6)))

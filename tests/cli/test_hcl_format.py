@@ -1,4 +1,4 @@
-"""``policy fmt`` lays out as ``bao policy fmt`` does, and changes no meaning."""
+"""``policy fmt`` formats like ``bao policy fmt`` and never changes the meaning."""
 
 from __future__ import annotations
 
@@ -108,9 +108,9 @@ def test_the_original_agrees(caveau: Runner, bao: Runner, tmp_path: Path, source
 def test_a_file_with_errors_is_not_changed(caveau: Runner, tmp_path: Path, source: str) -> None:
     file = tmp_path / "bad.hcl"
     file.write_text(source)
-    ran = caveau("policy", "fmt", str(file))
-    assert (ran.code, ran.out) == (1, "")
-    assert ran.err.startswith("failed to parse policy: ")
+    result = caveau("policy", "fmt", str(file))
+    assert (result.code, result.out) == (1, "")
+    assert result.err.startswith("failed to parse policy: ")
     assert file.read_text() == source
 
 
@@ -157,5 +157,5 @@ def test_a_layout_that_means_something_else_is_not_written(
     monkeypatch.setattr("caveau.cli.hcl_format.formatted", lambda source: "")
     file = tmp_path / "app.hcl"
     file.write_text(MESSY)
-    ran = caveau("policy", "fmt", str(file))
-    assert (ran.code, "was not changed" in ran.err, file.read_text()) == (1, True, MESSY)
+    result = caveau("policy", "fmt", str(file))
+    assert (result.code, "was not changed" in result.err, file.read_text()) == (1, True, MESSY)

@@ -1,4 +1,4 @@
-"""Where people fail, the command says what to do next. Standard output and exit codes are as without that."""
+"""After common errors, the CLI suggests what to do next. Hints change neither standard output nor exit codes."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ SEALED = Answer(503, {"errors": ["Vault is sealed"]})
     ],
 )
 def test_similar_commands_are_named(typed: str, commands: list[str]) -> None:
-    assert meant(ROOT, [], typed) == [f"caveau {each}" for each in commands]
+    assert meant(ROOT, [], typed) == [f"caveau {command}" for command in commands]
 
 
 def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
-    ran = caveau("kv", "gte", "secret/a")
-    assert (ran.code, ran.out) == (1, "")
-    assert ran.err.endswith("\n\nThere is no command: caveau kv gte\nDid you mean: caveau kv get\n")
+    result = caveau("kv", "gte", "secret/a")
+    assert (result.code, result.out) == (1, "")
+    assert result.err.endswith("\n\nThere is no command: caveau kv gte\nDid you mean: caveau kv get\n")
 
 
 @pytest.mark.parametrize(
@@ -43,10 +43,10 @@ def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
 def test_a_sealed_server_needs_a_next_step(caveau: Runner, status: dict[str, bool], step: str) -> None:
     for command in (("kv", "get", "secret/a"), ("read", "secret/a"), ("login", "hvs.x")):
         with serving(SEALED, Answer(200, status)) as stub:
-            ran = caveau(command[0], *command[1:-1], f"-address={stub.address}", command[-1])
-        assert (ran.code, ran.out) == (2, "")
-        assert "* Vault is sealed\n" in ran.err
-        assert step in ran.err.splitlines()[-1]
+            result = caveau(command[0], *command[1:-1], f"-address={stub.address}", command[-1])
+        assert (result.code, result.out) == (2, "")
+        assert "* Vault is sealed\n" in result.err
+        assert step in result.err.splitlines()[-1]
 
 
 def test_other_failures_ask_the_server_nothing_more(caveau: Runner) -> None:
@@ -59,16 +59,16 @@ def test_other_failures_ask_the_server_nothing_more(caveau: Runner) -> None:
 def test_paths_of_the_api_are_explained(caveau: Runner) -> None:
     hint = "caveau kv adds data/ and metadata/ itself. For {0} of the API, give it secret/hinted"
     for command in ("get", "list", "delete", "metadata get", "metadata delete"):
-        ran = caveau("kv", *command.split(), "secret/data/hinted")
-        assert hint.format("secret/data/hinted") in ran.err, command
-        assert ran.code == (0 if "delete" in command else 2)
+        result = caveau("kv", *command.split(), "secret/data/hinted")
+        assert hint.format("secret/data/hinted") in result.err, command
+        assert result.code == (0 if "delete" in command else 2)
     assert hint.format("secret/metadata/hinted") in caveau("kv", "list", "secret/metadata/hinted").err
     assert hint.format("secret/data/hinted") in caveau("kv", "put", "secret/data/hinted", "a=b").err
-    for command in ("get", "delete", "metadata get", "metadata delete"):  # there is one now
+    for command in ("get", "delete", "metadata get", "metadata delete"):  # the secret exists now
         assert caveau("kv", *command.split(), "secret/data/hinted")[::2] == (0, "")
 
 
 def test_dry_runs_show_the_request_itself(caveau: Runner, at_server: Server) -> None:
-    shown = caveau("kv", "delete", "-output-curl-string", "secret/data/hinted").out
-    assert shown.startswith("curl -X DELETE")
-    assert f"{at_server.address}/v1/secret/data/data/hinted" in shown
+    output = caveau("kv", "delete", "-output-curl-string", "secret/data/hinted").out
+    assert output.startswith("curl -X DELETE")
+    assert f"{at_server.address}/v1/secret/data/data/hinted" in output

@@ -1,4 +1,4 @@
-"""The program as a whole: dispatch, exit codes, streams, start-up."""
+"""The CLI as a whole: dispatch, exit codes, streams and startup."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ def test_version(caveau: Runner, argv: list[str]) -> None:
 
 @pytest.mark.parametrize("argv", [[], ["zz"], ["-zz"], ["help"], ["-version", "x"], ["zz", "-h"]])
 def test_no_such_command_shows_the_commands_and_is_127(caveau: Runner, argv: list[str]) -> None:
-    ran = caveau(*argv)
-    assert (ran.code, ran.out) == (127, "")
-    assert ran.err.startswith("Usage: caveau <command> [args]")
+    result = caveau(*argv)
+    assert (result.code, result.out) == (127, "")
+    assert result.err.startswith("Usage: caveau <command> [args]")
 
 
 def test_an_unknown_command_is_named_below_the_others(caveau: Runner) -> None:
@@ -39,73 +39,73 @@ def test_an_unknown_command_is_named_below_the_others(caveau: Runner) -> None:
 @pytest.mark.parametrize("flag", ["-h", "-help", "--help"])
 def test_help_goes_to_standard_output(caveau: Runner, flag: str) -> None:
     for words in ([], ["kv"], ["kv", "metadata"], ["kv", "get"], ["kv", "get", "secret/a"], ["kv", "zz"]):
-        ran = caveau(*words, flag)
-        assert (ran.code, ran.err) == (0, "")
-        assert ran.out.startswith("Usage: caveau ")
+        result = caveau(*words, flag)
+        assert (result.code, result.err) == (0, "")
+        assert result.out.startswith("Usage: caveau ")
     assert caveau("kv").code == 1
     assert caveau("kv").out == ""
 
 
 def test_help_after_two_dashes_is_an_argument(caveau: Runner) -> None:
     with serving(Answer(404, {"errors": []})) as stub:
-        ran = caveau("read", f"-address={stub.address}", "--", "-h")
-    assert ran.code == 2
-    assert ran.err.endswith("No value found at -h\n")
+        result = caveau("read", f"-address={stub.address}", "--", "-h")
+    assert result.code == 2
+    assert result.err.endswith("No value found at -h\n")
 
 
 def test_a_flag_before_the_command_says_where_it_belongs(caveau: Runner) -> None:
-    ran = caveau("-format=json", "read", "secret/a")
-    assert ran.code == 1
-    assert "after the" in ran.err
+    result = caveau("-format=json", "read", "secret/a")
+    assert result.code == 1
+    assert "after the" in result.err
 
 
 def test_commands_start_without_the_servers_libraries() -> None:
-    """A Pi pays for every import: the client needs none of these."""
+    """Every import is slow on a Raspberry Pi, and the client needs none of these."""
     code = (
         "import sys; from caveau.cli.main import main; main(['{}']); "
         "print(sorted({{'aiohttp', 'cryptography', 'yaml', 'asyncio', 'orjson', 'caveau.server'}} & set(sys.modules)))"
     )
     for command in ("version", "kv", "status"):
-        done = subprocess.run([sys.executable, "-c", code.format(command)], capture_output=True, text=True)
-        assert done.stdout.splitlines()[-1] == "[]", command
+        result = subprocess.run([sys.executable, "-c", code.format(command)], capture_output=True, text=True)
+        assert result.stdout.splitlines()[-1] == "[]", command
     light = code.replace("'aiohttp'", "'http.client', 'ssl', 'dataclasses', 'argparse', 'aiohttp'").format("version")
     assert subprocess.run([sys.executable, "-c", light], capture_output=True, text=True).stdout.endswith("[]\n")
 
 
 def test_a_closed_pipe_causes_no_traceback() -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         f"{sys.executable} -m caveau read -h | true; exit ${{PIPESTATUS[0]}}",
         shell=True, executable="/bin/bash", capture_output=True, text=True,
     )  # fmt: skip
-    assert "Traceback" not in done.stderr
+    assert "Traceback" not in result.stderr
 
 
 def test_a_full_disk_is_an_error_and_a_closed_stream_is_none() -> None:
     caveau = f"{sys.executable} -m caveau version"
-    done = subprocess.run(
+    result = subprocess.run(
         f"{caveau} >/dev/full; echo $?; {caveau} <&- >&-; echo $?",
         shell=True, executable="/bin/bash", capture_output=True, text=True,
     )  # fmt: skip
-    assert (done.stdout, done.stderr) == ("1\n0\n", "standard output: No space left on device\n")
+    assert (result.stdout, result.stderr) == ("1\n0\n", "standard output: No space left on device\n")
 
 
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_a_value_of_which_only_a_part_could_be_written_is_an_error(tmp_path: Path, unbuffered: str) -> None:
     """The container image sets PYTHONUNBUFFERED. Python then writes once, and ignores how much of it was written."""
     with serving(Answer(200, {"data": {"a": "x" * 100_000}})) as stub:
-        done = subprocess.run(
+        result = subprocess.run(
             f"ulimit -f 10; {sys.executable} -m caveau read -address={stub.address} -field=a b >{tmp_path}/out",
             shell=True, executable="/bin/bash", capture_output=True, text=True, env={"PYTHONUNBUFFERED": unbuffered},
         )  # fmt: skip
-    assert (done.returncode, done.stderr) == (1, "standard output: File too large\n")
+    assert (result.returncode, result.stderr) == (1, "standard output: File too large\n")
 
 
 def test_a_token_file_that_cannot_be_read_is_an_error(caveau: Runner, home: Path) -> None:
     (home / ".vault-token").mkdir()
     for words in (["read", "secret/a"], ["token", "capabilities", "secret/a"]):
-        ran = caveau(*words)
-        assert ran.code
-        assert "cannot read the token file" in ran.err
+        result = caveau(*words)
+        assert result.code
+        assert "cannot read the token file" in result.err
 
 
 def test_a_terminal_shows_control_characters() -> None:
@@ -156,9 +156,9 @@ def test_the_token_is_in_no_output_of_a_failure(caveau: Runner, monkeypatch: pyt
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         for argv in (["read", "x"], ["write", "x", "password=hunter2"], ["kv", "put", "x/y", "password=hunter2"],
                      ["write", "-output-curl-string", "x", "a=b"], ["token", "lookup"], ["status"]):  # fmt: skip
-            ran = caveau(*argv)
-            assert "very-secret" not in ran.out + ran.err
-            assert "hunter2" not in ran.out + ran.err
+            result = caveau(*argv)
+            assert "very-secret" not in result.out + result.err
+            assert "hunter2" not in result.out + result.err
 
 
 def test_a_dry_run_sends_nothing_and_a_failed_one_says_so(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -167,9 +167,9 @@ def test_a_dry_run_sends_nothing_and_a_failed_one_says_so(caveau: Runner, monkey
         assert caveau("read", "-output-curl-string", "a").out.startswith("curl ")
         assert caveau("read", "-output-policy", "a").out == 'path "a" {\n  capabilities = ["read"]\n}\n'
         assert not stub.asked
-    ran = caveau("read", "-output-curl-string", "a", "b")
-    assert ran.code == 1
-    assert ran.err.endswith("Unable to generate cURL string from command\n")
+    result = caveau("read", "-output-curl-string", "a", "b")
+    assert result.code == 1
+    assert result.err.endswith("Unable to generate cURL string from command\n")
     assert caveau("kv", "get", "-output-policy", "a/b").err.endswith("Unable to generate policy from command\n")
 
 
@@ -194,13 +194,13 @@ def test_a_request_as_curl_calls_the_program_by_its_name(caveau: Runner, monkeyp
 
 def test_main_reads_the_process_arguments(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(sys, "argv", ["caveau", "version"])
-    monkeypatch.setattr(gc, "set_threshold", lambda *_: None)  # else it stays so for the tests that follow
+    monkeypatch.setattr(gc, "set_threshold", lambda *_: None)  # otherwise the setting leaks into later tests
     assert main() == 0
     assert capsys.readouterr().out.startswith("Caveau v")
 
 
 def test_secrets_typed_at_a_prompt_are_not_shown() -> None:
-    """On a real terminal: the question appears, the answer does not."""
+    """On a real terminal, the prompt is displayed but the input is not echoed."""
     import os
     import pty
 
@@ -209,38 +209,38 @@ def test_secrets_typed_at_a_prompt_are_not_shown() -> None:
         if pid == 0:
             os.environ["VAULT_ADDR"] = stub.address
             os.execv(sys.executable, [sys.executable, "-m", "caveau", "operator", "unseal"])
-        shown = b""
-        while b"hidden)" not in shown:
-            shown += os.read(terminal_end, 1024)
+        output = b""
+        while b"hidden)" not in output:
+            output += os.read(terminal_end, 1024)
         os.write(terminal_end, b"my-share\n")
         try:
             while chunk := os.read(terminal_end, 1024):
-                shown += chunk
-        except OSError:  # Linux says so when the other end is gone
+                output += chunk
+        except OSError:  # Linux raises this when the other end is closed
             pass
         os.close(terminal_end)
         assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
         assert stub.asked[0].body["key"] == "my-share"
-    assert b"Unseal Progress    1/3" in shown
-    assert b"my-share" not in shown
+    assert b"Unseal Progress    1/3" in output
+    assert b"my-share" not in output
 
 
 def test_text_goes_through_as_it_is_whatever_the_locale() -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "caveau", "write", "-output-curl-string", "secret/a", "b=-"],
         input="ü\r\n".encode(),
         capture_output=True,
         env={"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"},
         check=True,
     )
-    assert '{"b":"ü\\r\\n"}'.encode() in done.stdout
+    assert '{"b":"ü\\r\\n"}'.encode() in result.stdout
 
 
 def test_a_raw_answer_need_not_be_text() -> None:
     with serving(Answer(200, b"\x30\x82\xff")) as stub:
-        done = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-m", "caveau", "read", "-format=raw", f"-address={stub.address}", "pki/ca"],
             capture_output=True,
             check=True,
         )
-    assert done.stdout.removesuffix(b"\n") == b"\x30\x82\xff"
+    assert result.stdout.removesuffix(b"\n") == b"\x30\x82\xff"

@@ -1,4 +1,6 @@
-"""Something that is no Vault server answers: a message and an exit code, never a traceback."""
+"""Malformed responses, as from something other than a Vault server, give a message and an exit code, never a
+traceback.
+"""
 
 from __future__ import annotations
 
@@ -37,17 +39,17 @@ def test_no_traceback(caveau: Runner, monkeypatch: pytest.MonkeyPatch, command: 
             for status in (200, 404, 500):
                 mount = [Answer(200, {"data": {"path": "a/", "options": {"version": "2"}}})] * command.startswith("kv")
                 stub.answers = [*mount, Answer(status, body)]
-                ran = caveau(*command.split())
-                assert ran.code in (0, 1, 2), (status, body)
+                result = caveau(*command.split())
+                assert result.code in (0, 1, 2), (status, body)
                 if status == 500:
-                    assert ran.code
-                    assert ran.err
+                    assert result.code
+                    assert result.err
 
 
 def test_an_endless_answer_is_cut_off(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("caveau.cli.transport.MAX_BODY", 10)
     with serving(Answer(200, b"x" * 11)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("read", "a")
-    assert ran.code == 2
-    assert "longer than 10 bytes" in ran.err
+        result = caveau("read", "a")
+    assert result.code == 2
+    assert "longer than 10 bytes" in result.err

@@ -9,7 +9,7 @@ from caveau.cli.transport import parse_address
 
 
 class Stub(Client):
-    """Answers as a server with a role for direct logins, whose user has already logged in."""
+    """A fake server with a role in direct callback mode, whose user has already logged in."""
 
     def write(self, path, data=None, **_):
         if path.endswith("/poll"):
@@ -25,8 +25,8 @@ class Stub(Client):
 ])  # fmt: skip
 def test_the_browser_returns_to_the_server(config, uri):
     client = Stub(Settings(parse_address("https://vault.example"), namespace="team/"))
-    found = log_in(client, "sso", {"callbackmode": "direct", "skip_browser": "true", **config})
-    assert (found["auth"]["client_token"], client.uri) == ("t", uri)
+    response = log_in(client, "sso", {"callbackmode": "direct", "skip_browser": "true", **config})
+    assert (response["auth"]["client_token"], client.uri) == ("t", uri)
 
 
 @pytest.mark.parametrize("config", [{"port": "x"}, {"port": "70000"}, {"callbackmode": "x"}])

@@ -1,4 +1,4 @@
-"""Whatever a user names as output: it is written to as it is, or left alone."""
+"""Any kind of output path is either written without changing its type, or left untouched."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def write(path: Path | str, content: bytes = b"new") -> None:
         file.write(content)
 
 
-def names(folder: Path) -> list[str]:
-    return sorted(each.name for each in folder.iterdir() if each.name != "home")
+def names(directory: Path) -> list[str]:
+    return sorted(path.name for path in directory.iterdir() if path.name != "home")
 
 
 def test_a_new_file_is_for_its_owner_only(tmp_path: Path) -> None:
@@ -41,7 +41,7 @@ def test_a_file_keeps_its_mode_and_stays_whole_after_a_failure(tmp_path: Path) -
 
 def test_a_file_that_is_write_protected_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "a").write_bytes(b"old")
-    monkeypatch.setattr(os, "access", lambda *_: False)  # root may write to all
+    monkeypatch.setattr(os, "access", lambda *_: False)  # root can write to every file
     with pytest.raises(PermissionError):
         write(tmp_path / "a")
     assert (tmp_path / "a").read_bytes() == b"old"
@@ -60,7 +60,7 @@ def test_links_are_followed(tmp_path: Path, before: bool) -> None:
 
 
 def test_an_open_descriptor_is_written_to(tmp_path: Path) -> None:
-    """As ``/dev/stdout`` is one: nothing before it is lost, not even in a file."""
+    """``/dev/stdout`` is such a descriptor. Earlier output is preserved, even if it points to a file."""
     file, link = tmp_path / "log", tmp_path / "out"
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT)
     try:
@@ -83,7 +83,7 @@ def test_a_named_pipe_is_written_to(tmp_path: Path) -> None:
 
 
 def test_a_file_that_cannot_be_replaced_is_written_to(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One with other names, or one that is a mount of its own, as in containers."""
+    """This applies to files with other hard links, and to bind-mounted files in containers."""
     file, other = tmp_path / "a", tmp_path / "b"
     file.write_bytes(b"longer than the new one")
     other.hardlink_to(file)

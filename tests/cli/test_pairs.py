@@ -17,7 +17,7 @@ KEYS = TEXT.filter(lambda key: "=" not in key)
 
 
 def piped(text: str | bytes) -> AbstractContextManager[object]:
-    """Standard input with ``text`` in it."""
+    """Return a context manager that replaces standard input with ``text``."""
     content = io.BytesIO(text.encode() if isinstance(text, str) else text)
     return mock.patch("sys.stdin", io.TextIOWrapper(content))
 
@@ -47,8 +47,8 @@ def test_values_come_from_files_and_standard_input(tmp_path: Path) -> None:
     (tmp_path / "secret").write_text("s3cret\n")
     (tmp_path / "data.json").write_text('{"n": 12345678901234567, "b": true}')
     with piped("from stdin"):
-        found = parse([f"a=@{tmp_path}/secret", "b=-", f"@{tmp_path}/data.json"])
-    assert found == {"a": "s3cret\n", "b": True, "n": 12345678901234567}
+        parsed = parse([f"a=@{tmp_path}/secret", "b=-", f"@{tmp_path}/data.json"])
+    assert parsed == {"a": "s3cret\n", "b": True, "n": 12345678901234567}
     with piped("from stdin"):
         assert parse(["b=-"]) == {"b": "from stdin"}
 
@@ -101,7 +101,7 @@ def test_a_broken_file_is_not_quoted_in_the_error(tmp_path: Path) -> None:
 
 
 def test_a_key_may_be_anything(tmp_path: Path) -> None:
-    """Also one that looks like a file: ``@ada=one``."""
+    """That includes keys that look like a file reference, such as ``@ada=one``."""
     assert parse(["@ada=one", "-=two", "=three", " a b:c =4"]) == {
         "@ada": "one",
         "-": "two",

@@ -25,15 +25,15 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_CONNECT(self) -> None:
         self.seen.append(("CONNECT", self.path, self.headers["Proxy-Authorization"]))
         host, _, port = self.path.rpartition(":")
-        with socket.create_connection((host, int(port))) as there:
+        with socket.create_connection((host, int(port))) as upstream:
             self.send_response(200)
             self.end_headers()
-            ends = {self.connection: there, there: self.connection}
+            peers = {self.connection: upstream, upstream: self.connection}
             while True:
-                for ready in select.select(list(ends), [], [])[0]:
+                for ready in select.select(list(peers), [], [])[0]:
                     if not (data := ready.recv(1 << 16)):
                         return
-                    ends[ready].sendall(data)
+                    peers[ready].sendall(data)
 
     def do_GET(self) -> None:
         self.seen.append(("GET", self.path, self.headers["Proxy-Authorization"]))
@@ -46,12 +46,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 @pytest.fixture
 def proxy() -> Iterator[Asked]:
-    """``USER:PASSWORD@HOST:PORT`` of a proxy, and what it was asked."""
-    kind = type("Recording", (Handler,), {"seen": []})
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), kind)
+    """The ``USER:PASSWORD@HOST:PORT`` of a proxy, and the requests that it has received."""
+    handler_class = type("Recording", (Handler,), {"seen": []})
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler_class)
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
     thread.start()
-    yield f"me:p%40ss@127.0.0.1:{server.server_port}", kind.seen
+    yield f"me:p%40ss@127.0.0.1:{server.server_port}", handler_class.seen
     server.shutdown()
     thread.join()
     server.server_close()
@@ -113,7 +113,7 @@ def test_a_proxy_that_cannot_be_used(monkeypatch: pytest.MonkeyPatch) -> None:
         proxy_for(address)
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
-        place = "{}:{}".format(*closed.getsockname())
-        monkeypatch.setenv("VAULT_PROXY_ADDR", f"http://{place}")
-        with pytest.raises(ClientError, match=f"dial tcp {place}: connect: connection refused"):
+        proxy_address = "{}:{}".format(*closed.getsockname())
+        monkeypatch.setenv("VAULT_PROXY_ADDR", f"http://{proxy_address}")
+        with pytest.raises(ClientError, match=f"dial tcp {proxy_address}: connect: connection refused"):
             Client(Settings(address)).read("secret/a")

@@ -1,4 +1,4 @@
-"""Every command and flag of the original that belongs to the client is declared, with its type."""
+"""Every client command and flag of the reference CLI is declared, with the same type."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from caveau.cli.tree import ROOT
 
 SURFACE = json.loads((Path(__file__).parent / "surface.json").read_text())
 VAULT: dict[str, dict[str, str]] = json.loads((Path(__file__).parent / "vault.json").read_text())
-"""The flags of Vault 2.0.1 and their types, without those of every request."""
+"""The flags of Vault 2.0.1 and their types, excluding the common HTTP flags."""
 ENTERPRISE = {
     "operator utilization", "transform import", "transform import-version", "disable-upgrade-migration", "download",
     "dr-token", "override-pinned-version",
 }  # fmt: skip
 """Commands and flags that only Vault Enterprise can use."""
 MISSING = {
-    "depth",  # of the keys in a store, which has another layout here
+    "depth",  # refers to storage keys, which have a different layout here
     "consul-auto", "consul-service",  # Consul is not supported as a store
 }  # fmt: skip
 _OF_ENGINES = {"allowed-managed-keys", "delegated-auth-accessors"}
@@ -49,7 +49,7 @@ def _walk(entry: Command | Group | Lazy, words: list[str]) -> Iterator[tuple[lis
             yield from _walk(child, [*words, child.name])
 
 
-NODES = [found for entry, words in ENTRIES for found in _walk(entry, words)]
+NODES = [node for entry, words in ENTRIES for node in _walk(entry, words)]
 OWN_USAGE = {"token capabilities": "[options] [TOKEN | ACCESSOR] PATH"}
 FILES = {"keybase:user": "file", "keybase:user1, keybase:user2, ...": "file,..."}  # Keybase is not supported
 COMMANDS = {" ".join(words): node for words, node in NODES if isinstance(node, Command)}
@@ -62,12 +62,12 @@ def test_command_has_the_originals_flags(name: str) -> None:
     flags = {flag.name: flag.shown_type for flag in declared(command)}
     if command.http:
         for http in SURFACE["http_flags"]:
-            # "-unlock-key" and "-policy-override" are of every request, so they are not repeated.
+            # "-unlock-key" and "-policy-override" apply to every request, so they are not repeated.
             assert flags.pop(http) == SURFACE["http_flags"][http]
     assert command.http is expected["http"]
-    shown = {key: FILES.get(kind, kind) for key, kind in expected["flags"].items()}
-    others = {*VAULT.get(name, ()), *OWN_FLAGS.get(name, ())} - shown.keys()
-    assert {key: kind for key, kind in flags.items() if key not in others} == shown
+    expected_flags = {key: FILES.get(kind, kind) for key, kind in expected["flags"].items()}
+    others = {*VAULT.get(name, ()), *OWN_FLAGS.get(name, ())} - expected_flags.keys()
+    assert {key: kind for key, kind in flags.items() if key not in others} == expected_flags
     usage = OWN_USAGE.get(name, expected["usage"])
     assert command.usage.replace(" [K=V...]", "") == usage.replace(" [K=V...]", "")
 
@@ -76,8 +76,8 @@ def test_command_has_the_originals_flags(name: str) -> None:
 def test_command_has_the_flags_of_vault(name: str) -> None:
     entry, _, _ = find(ROOT, name.split())
     assert isinstance(entry, Command)
-    known = {each for flag in declared(entry) for each in (flag.name, *flag.aliases)}
-    assert VAULT[name].keys() - ENTERPRISE - MISSING <= known
+    flag_names = {flag_name for flag in declared(entry) for flag_name in (flag.name, *flag.aliases)}
+    assert VAULT[name].keys() - ENTERPRISE - MISSING <= flag_names
 
 
 def test_nothing_is_declared_that_the_originals_lack() -> None:
@@ -85,8 +85,8 @@ def test_nothing_is_declared_that_the_originals_lack() -> None:
 
 
 def test_environment_names_are_read() -> None:
-    known = {flag.env for command in COMMANDS.values() for flag in declared(command) if flag.env}
-    assert set(SURFACE["environment"]) <= known
+    env_names = {flag.env for command in COMMANDS.values() for flag in declared(command) if flag.env}
+    assert set(SURFACE["environment"]) <= env_names
 
 
 def test_names_are_unique_and_sorted_lookups_work() -> None:
@@ -105,9 +105,9 @@ def test_help_page_shows_each_flag(words: list[str], node: Command | Group) -> N
         for flag in declared(node):
             assert (f"\n  -{flag.name}=" in text or f"\n  -{flag.name}\n" in text) != flag.hidden
         if node.http:
-            own, _, common = text.partition("\n\nHTTP Options:\n")
+            specific, _, common = text.partition("\n\nHTTP Options:\n")
             assert len(global_flags.HTTP) == common.count("\n  -")  # they come last: most readers know them
-            assert own
+            assert specific
     else:
         for child in node.children:
             assert child.summary

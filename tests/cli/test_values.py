@@ -1,4 +1,4 @@
-"""Go's text, tables, JSON and YAML."""
+"""Go-compatible formatting of values as text, tables, JSON and YAML."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ def test_text_is_gos(value: Any, text: str) -> None:
 
 
 def test_numbers_keep_their_digits() -> None:
-    found = values.loads('{"a": 1e3, "b": 1.10, "c": 12345678901234567890}')
-    assert values.text(found) == "map[a:1e3 b:1.10 c:12345678901234567890]"
-    assert values.to_json(found) == '{\n  "a": 1e3,\n  "b": 1.10,\n  "c": 12345678901234567890\n}'
+    parsed = values.loads('{"a": 1e3, "b": 1.10, "c": 12345678901234567890}')
+    assert values.text(parsed) == "map[a:1e3 b:1.10 c:12345678901234567890]"
+    assert values.to_json(parsed) == '{\n  "a": 1e3,\n  "b": 1.10,\n  "c": 12345678901234567890\n}'
 
 
 def test_a_number_of_any_length_is_passed_on() -> None:

@@ -34,9 +34,9 @@ def test_every_command_and_flag_of_vault_exists() -> None:
         assert not rest, words
         if not isinstance(command, Group):
             names = {name for flag in declared(command) for name in (flag.name, *flag.aliases)}
-            wanted = set(flags.split())
-            if "HTTP" in wanted:
-                wanted = wanted - {"HTTP"} | {flag.name for flag in HTTP}
-            if lacks := wanted - names:
-                missing[words] = lacks
+            expected = set(flags.split())
+            if "HTTP" in expected:
+                expected = expected - {"HTTP"} | {flag.name for flag in HTTP}
+            if absent := expected - names:
+                missing[words] = absent
     assert missing == MISSING

@@ -1,4 +1,4 @@
-"""Clients of clouds that send nothing."""
+"""Fixtures for testing cloud clients without network access."""
 
 from __future__ import annotations
 
@@ -14,23 +14,26 @@ _PREFIXES = ("AWS_", "AZURE_", "CLOUDSDK_", "GCE_", "GOOGLE_", "IDENTITY_", "IMD
 
 
 class Asked(HttpClient):
-    """Answers by itself, and remembers the requests. ``answers``: by the longest part of the URL. None: no answer."""
+    """An HTTP client that returns canned responses and records the requests.
 
-    def __init__(self, answers: dict[str, Any]) -> None:
+    ``responses`` is keyed by URL substring, and the longest match wins. A value of None simulates a timeout.
+    """
+
+    def __init__(self, responses: dict[str, Any]) -> None:
         super().__init__()
-        self.answers, self.seen = answers, []
+        self.answers, self.seen = responses, []
 
     async def request(self, method, url, *, headers, body=None, **more):
         self.seen.append((method, url, headers))
-        answer = self.answers[max((part for part in self.answers if part in url), key=len)]
-        if answer is None:
+        response = self.answers[max((part for part in self.answers if part in url), key=len)]
+        if response is None:
             raise TransportError("no answer in time")
-        return Response(200, (answer if isinstance(answer, str) else json.dumps(answer)).encode())
+        return Response(200, (response if isinstance(response, str) else json.dumps(response)).encode())
 
 
 @pytest.fixture(autouse=True)
 def _nobody(monkeypatch, tmp_path):
-    """The environment names no credentials, and no test reaches another machine."""
+    """Remove cloud credentials from the environment, and block connections to other machines."""
     for name in os.environ:
         if name.startswith(_PREFIXES):
             monkeypatch.delenv(name)

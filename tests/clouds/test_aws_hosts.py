@@ -1,4 +1,4 @@
-"""Which hosts belong to Amazon's services, and not to somebody who rents machines there."""
+"""Which hosts belong to AWS services, as opposed to AWS customers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""To whom the server's own credentials are sent."""
+"""Which endpoints may receive the server's own credentials."""
 
 from __future__ import annotations
 

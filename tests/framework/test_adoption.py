@@ -1,4 +1,4 @@
-"""How the function is found that takes over the data of an engine."""
+"""How the function that migrates an engine's data is looked up."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Base64 as the command ``base64`` writes it, in lines, and as an editor on Windows saves it."""
+"""Base64 with line breaks, as written by the ``base64`` command or saved by an editor on Windows."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_padding_where_there_must_be_none():
 
 def test_text_that_may_be_in_base64():
     assert decode_text(base64.encodebytes(POLICY.encode()).decode()) == POLICY
-    for plain in (POLICY, "", "/w=="):  # the last is base64 of no text
+    for plain in (POLICY, "", "/w=="):  # the last one does not decode to text
         assert decode_text(plain) == plain
 
 

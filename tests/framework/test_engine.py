@@ -103,8 +103,8 @@ class Keys(Engine):
     ],
 )
 def test_a_path_goes_to_the_most_literal_template(op, path, handler, captures):
-    found, got = Keys.match(op, path)
-    assert (found.handler, got) == (handler, captures)
+    matched, captured = Keys.match(op, path)
+    assert (matched.handler, captured) == (handler, captures)
 
 
 @pytest.mark.parametrize(
@@ -212,7 +212,7 @@ def test_templates(op, template, path, matches):
     assert bool(compile_template(template, folder=op in ("list", "scan")).fullmatch(path)) is matches
 
 
-# Wrong declarations fail when the class is made.
+# Invalid declarations fail when the class is created.
 
 
 def test_an_operation_that_does_not_exist():

@@ -19,7 +19,7 @@ def test_matches(text, glob, expected):
 
 
 def test_a_long_name_is_compared_quickly():
-    """Names come from tokens that nobody has verified yet."""
+    """Names come from tokens that have not been verified yet."""
     started = time.process_time()
     assert not matches("-prod-" * 1000, ["*-prod-*-prod-*-prod-*y*"])
     assert time.process_time() - started < 0.5

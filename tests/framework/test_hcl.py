@@ -48,9 +48,9 @@ def one(text: str) -> object:
     ],
 )
 def test_values(text: str, value: object) -> None:
-    found = one(text)
-    assert found == value
-    assert type(found) is type(value)
+    parsed = one(text)
+    assert parsed == value
+    assert type(parsed) is type(value)
 
 
 def test_lines_can_end_with_a_carriage_return_only() -> None:
@@ -99,8 +99,8 @@ def test_repeated_keys_are_kept_in_order() -> None:
     ],
 )
 def test_labels_and_nesting_are_the_same(text: str) -> None:
-    found = [(labels, block.items[0].value) for labels, block, _ in parse(text).blocks("listener", 1)]
-    assert found == [(("tcp",), 1), (("unix",), 2)]
+    parsed = [(labels, block.items[0].value) for labels, block, _ in parse(text).blocks("listener", 1)]
+    assert parsed == [(("tcp",), 1), (("unix",), 2)]
 
 
 def test_a_label_too_many_stands_for_a_block() -> None:
@@ -169,7 +169,7 @@ def test_depth_and_length_are_bounded() -> None:
         parse("#" * (MAX_LENGTH + 1))
 
 
-QUICK = settings(deadline=None)  # a busy machine is no failure
+QUICK = settings(deadline=None)  # a busy machine must not fail the test
 
 FRAGMENTS = [
     *"{}[]=,:\"\\#\n $-.<0179axuE", "/*", "*/", "//", "<<-EOF\n", "EOF\n", "${", 'path "a" {', "true", "0x",

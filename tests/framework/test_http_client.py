@@ -13,7 +13,7 @@ from caveau.tests.storage.seals.keepers import Refusal, serving
 
 @pytest.fixture
 def service():
-    """A service that sets a cookie: its port, and the cookies that it gets."""
+    """A service that sets a cookie. Yields its port and the cookies that it receives."""
     cookies = []
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -46,13 +46,13 @@ async def test_cookies_are_not_sent_with_later_requests(service, monkeypatch):
 
 @pytest.fixture
 def authorized():
-    """A service that answers with the credentials that it gets: its URL."""
-    with serving(lambda request, body: request.headers.get_all("Authorization")) as place:
-        yield f"http://{place}/"
+    """The URL of a service that echoes the Authorization headers that it receives."""
+    with serving(lambda request, body: request.headers.get_all("Authorization")) as address:
+        yield f"http://{address}/"
 
 
 async def test_credentials_in_the_home_directory_are_not_sent(authorized, tmp_path, monkeypatch):
-    """Whoever configures a mount decides where requests go."""
+    """Anyone who can configure a mount controls where its requests go."""
     await asyncio.to_thread((tmp_path / "netrc").write_text, "default login caveau password s3cret\n")
     monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
     client = HttpClient()
@@ -65,17 +65,17 @@ async def test_credentials_in_the_home_directory_are_not_sent(authorized, tmp_pa
 
 @pytest.fixture
 def busy():
-    """A service that refuses two requests before it answers: its URL, and the bodies that it gets."""
+    """A service that returns 429 twice and then succeeds. Yields its URL and the request bodies that it receives."""
     bodies = []
 
-    def answer(request, body):
+    def handle(request, body):
         bodies.append(body)
         if len(bodies) <= 2:
             raise Refusal(429, {}, {"Retry-After": "0"})
         return {"bodies": len(bodies)}
 
-    with serving(answer) as place:
-        yield f"http://{place}/", bodies
+    with serving(handle) as address:
+        yield f"http://{address}/", bodies
 
 
 async def test_a_service_that_gets_too_many_requests_is_asked_again(busy):

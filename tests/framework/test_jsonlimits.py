@@ -71,10 +71,10 @@ def test_bad_syntax_within_the_limits_is_no_limit(text):
 
 @pytest.mark.parametrize("text", [b'"\\' * 500_000, b'"' + b'\\"' * 500_000 + b"\\", b'"' * 1_000_000])
 def test_counting_takes_linear_time(text):
-    began = time.process_time()
+    start = time.process_time()
     with pytest.raises(ValueError, match=r"."):
         reader(max_request_json_strings=10).loads(text)
-    assert time.process_time() - began < 2
+    assert time.process_time() - start < 2
 
 
 def test_a_text_that_is_too_short_to_be_over_a_limit_is_not_looked_at(monkeypatch):

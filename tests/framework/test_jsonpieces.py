@@ -45,7 +45,7 @@ def reader(**limits: int) -> Reader:
 
 
 def parsed(raw: bytes, **limits: int) -> object:
-    """The value of a text that is parsed in pieces."""
+    """Parse ``raw`` incrementally and return the value."""
     parsing = jsonpieces._Parsing(raw, reader(**limits))
     for _ in parsing.steps():
         pass
@@ -74,7 +74,7 @@ async def test_any_value_is_written_as_if_it_were_written_at_once(value):
 
 @st.composite
 def almost_valid(draw: st.DrawFn) -> str:
-    """A valid text in which one character may have been replaced by others."""
+    """Generate valid JSON in which one character may have been replaced by others."""
     text = json.dumps(draw(values))
     at = draw(st.integers(0, len(text)))
     return text[:at] + draw(st.text(st.sampled_from('{}[],:"\\1 '), max_size=2)) + text[at + draw(st.booleans()) :]
@@ -124,7 +124,7 @@ def test_the_limits_are_the_same_as_if_it_were_parsed_at_once(limits, most, over
 
 
 def large(size: int) -> dict[str, bytes]:
-    """Texts of ``size`` bytes, each of another kind."""
+    """Return inputs of about ``size`` bytes, by kind."""
     return {
         "plain": b'{"data":{%b}}' % b",".join(b'"%d":"%b"' % (i, b"A" * MB) for i in range(size // MB)),
         "escapes": b'{"data":{%b}}' % b",".join(b'"%d":"%b"' % (i, rb"\u0041" * (MB // 6)) for i in range(size // MB)),
@@ -137,28 +137,28 @@ def large(size: int) -> dict[str, bytes]:
 
 @pytest.mark.parametrize("kind", large(0))
 def test_no_step_takes_long(kind, monkeypatch):
-    """Parsing all of it at once would take hundreds of milliseconds."""
+    """Parsing the whole input in one step would take hundreds of milliseconds."""
     monkeypatch.setattr(jsonpieces, "AT_ONCE", 64 << 10)
     monkeypatch.setattr(jsonpieces, "_WINDOW", 16 << 10)
     raw = large(18 * MB)[kind]
 
     def durations():
         parsing = jsonpieces._Parsing(raw, reader(**DEFAULTS))  # or the last step would also free the result
-        steps, took = parsing.steps(), []
-        going = True
+        steps, timings = parsing.steps(), []
+        running = True
         with no_garbage_collection():
-            while going:
-                began = time.thread_time()
+            while running:
+                start = time.thread_time()
                 try:
-                    going = next(steps, False)
+                    running = next(steps, False)
                 except ValueError:
-                    going = False
-                took.append(time.thread_time() - began)
-        return took
+                    running = False
+                timings.append(time.thread_time() - start)
+        return timings
 
     # In a virtual machine, CPU time includes stalls of the host. A step that is really slow is slow every time.
-    took = durations()
+    timings = durations()
     for _ in range(3):
-        if max(took) >= 0.025:
-            took = list(map(min, took, durations()))
-    assert max(took) < 0.025
+        if max(timings) >= 0.025:
+            timings = list(map(min, timings, durations()))
+    assert max(timings) < 0.025

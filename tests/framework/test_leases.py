@@ -9,7 +9,7 @@ from caveau.framework.leases import LeaseKind
 
 
 class Pair(Engine):
-    """An engine of two kinds."""
+    """An engine with several kinds of leases."""
 
     @renew("user")
     async def extend(self, req: Request, lease: Lease, increment: int) -> Lease:
@@ -26,7 +26,7 @@ class Pair(Engine):
 
 
 class Recovering(Pair):
-    """One that finishes some of what was cut off, and undoes the rest."""
+    """An engine that completes some interrupted operations and undoes the others."""
 
     @recover("password")
     @recover("link")
@@ -51,7 +51,7 @@ async def test_each_kind_has_its_methods():
         await engine.revoke(REQUEST, Lease(kind, internal={"log": log}))
     assert log == ["drop", "unlink"]
     assert (await engine.renew(REQUEST, Lease("user", 5), 10)).ttl == 15
-    assert (await engine.renew(REQUEST, Lease("file", 5), 10)).ttl == 5  # the core knows what to grant
+    assert (await engine.renew(REQUEST, Lease("file", 5), 10)).ttl == 5  # the core determines the TTL to grant
     with pytest.raises(UnsupportedOperation, match="not renewable"):
         await engine.renew(REQUEST, Lease("none"), 0)
 
@@ -66,7 +66,7 @@ async def test_intents_are_recovered_or_else_revoked():
 
 def test_a_subclass_has_the_kinds_of_its_base():
     class More(Pair):
-        """One more."""
+        """An engine with one more kind of lease."""
 
         @revoke("more")
         async def end(self, req: Request, lease: Lease) -> None: ...
@@ -78,7 +78,7 @@ def test_wrong_declarations_fail_at_import():
     with pytest.raises(TypeError, match="both revoke leases of kind 'user'"):
 
         class Twice(Pair):
-            """Two for one."""
+            """An engine with two revocation handlers for one kind of lease."""
 
             @revoke("user")
             async def another(self, req: Request, lease: Lease) -> None: ...

@@ -1,4 +1,4 @@
-"""A release of a library that lacks a part that Caveau uses is refused, and the message helps."""
+"""A library release that lacks a feature that Caveau uses is rejected with a helpful message."""
 
 from __future__ import annotations
 
@@ -38,16 +38,16 @@ def test_the_message_names_the_library_its_version_the_part_and_what_works():
 )
 def test_a_server_does_not_start_with_an_aiohttp_of_which_a_part_has_changed(change):
     command = [sys.executable, "-c", SERVER.format(change=change)]
-    done = subprocess.run(command, capture_output=True, text=True)
-    assert done.returncode == 1
-    assert "Traceback" not in done.stderr
-    assert "but Caveau cannot use the HTTP parser of this release" in done.stderr
-    assert "pip install 'aiohttp<3.15,>=3.14.4'" in done.stderr
+    result = subprocess.run(command, capture_output=True, text=True)
+    assert result.returncode == 1
+    assert "Traceback" not in result.stderr
+    assert "but Caveau cannot use the HTTP parser of this release" in result.stderr
+    assert "pip install 'aiohttp<3.15,>=3.14.4'" in result.stderr
 
 
 def test_a_node_does_not_start_with_a_pysyncobj_of_which_a_part_has_changed():
     change = "import pysyncobj as p; p.SyncObj._SyncObj__updateClusterConfiguration = lambda *_: None"
     command = [sys.executable, "-c", f"{change}\nimport caveau.storage.raft.consensus.pysyncobj_adapter"]
-    done = subprocess.run(command, capture_output=True, text=True)
-    assert "CaveauError: pysyncobj 0.3." in done.stderr
-    assert "pip install 'pysyncobj<0.4,>=0.3.17'" in done.stderr
+    result = subprocess.run(command, capture_output=True, text=True)
+    assert "CaveauError: pysyncobj 0.3." in result.stderr
+    assert "pip install 'pysyncobj<0.4,>=0.3.17'" in result.stderr

@@ -1,4 +1,4 @@
-"""Decoded forms of stored values are remembered, and take no more room than they need."""
+"""Decoded forms of stored values are cached, and use no more memory than they need."""
 
 import tracemalloc
 
@@ -12,7 +12,7 @@ def test_remembered_bytes_take_no_more_memory_than_needed() -> None:
     try:
         for number in range(1000):
             memo.remember(str(number), orjson.dumps([number, "x" * 100]), None)
-        assert tracemalloc.get_traced_memory()[0] < 1000 * 500  # orjson's buffers are of 4 KiB
+        assert tracemalloc.get_traced_memory()[0] < 1000 * 500  # orjson allocates buffers of 4 KiB
     finally:
         tracemalloc.stop()
 

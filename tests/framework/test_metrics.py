@@ -1,4 +1,4 @@
-"""Counting, and what is made of it."""
+"""Counters, timings and gauges, and their aggregation over intervals."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_a_series_is_known_by_its_name_and_labels(metrics):
     metrics.count("token.creation", method="userpass", namespace="root")
     metrics.count("token.creation", 2, namespace="root", method="userpass")
     metrics.count("token.creation", method="approle")
-    assert {each.key: each.value for each in metrics.all_counters()} == {
+    assert {counter.key: counter.value for counter in metrics.all_counters()} == {
         Key("token.creation", (("method", "userpass"), ("namespace", "root"))): 3,
         Key("token.creation", (("method", "approle"),)): 1,
     }
@@ -28,15 +28,15 @@ def test_a_timing_sums_up_every_value(metrics):
     timing = metrics.timing("core.handle_request")
     for milliseconds in range(1, 1001):
         timing.observe(milliseconds / 1000)
-    (found,) = metrics.all_timings()
-    assert (found.count, round(found.total, 6)) == (1000, 500.5)
-    summary = found.current
+    (series,) = metrics.all_timings()
+    assert (series.count, round(series.total, 6)) == (1000, 500.5)
+    summary = series.current
     assert (summary.low, summary.high, round(summary.mean, 6)) == (0.001, 1.0, 0.5005)
     assert metrics.timing("core.handle_request") is timing
 
 
 def test_quantiles_are_of_recent_values():
-    values = [float(each) for each in range(1, 101)]
+    values = [float(number) for number in range(1, 101)]
     assert [quantile(values, share) for share in (0.5, 0.9, 0.99, 1.0)] == [50, 90, 99, 100]
     assert math.isnan(quantile([], 0.5))
     assert quantile([7.0], 0.01) == 7.0
@@ -79,7 +79,7 @@ def test_gauges_are_asked_when_somebody_asks(metrics):
     mounts.append("b")
     assert list(metrics.all_gauges()) == [value("mounts", 2, type="auth")]
     metrics.gauge("mounts", lambda: 7.0, type="auth")
-    assert [each.value for each in metrics.all_gauges()] == [7.0]
+    assert [gauge.value for gauge in metrics.all_gauges()] == [7.0]
 
 
 def test_counters_kept_elsewhere_are_read_when_somebody_asks(metrics):

@@ -22,18 +22,18 @@ async def test_results_and_errors_return_to_those_who_asked():
 
 
 async def test_work_goes_on_after_a_request_was_cancelled():
-    begun, go_on = threading.Event(), threading.Event()
+    started, release = threading.Event(), threading.Event()
 
     def slow():
-        begun.set()
-        assert go_on.wait(10)
+        started.set()
+        assert release.wait(10)
 
     waiting = asyncio.create_task(run_in_thread(slow))
-    await asyncio.to_thread(begun.wait, 10)
+    await asyncio.to_thread(started.wait, 10)
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
-    go_on.set()
+    release.set()
     assert await run_in_thread(lambda: "next") == "next"
 
 
@@ -44,7 +44,7 @@ async def test_slow_work_does_not_hold_up_what_was_asked_behind_it():
 
 
 async def test_an_error_that_futures_refuse():
-    """Others would otherwise wait forever."""
+    """A future cannot hold StopIteration. If that were not handled, other callers would wait forever."""
 
     def stops():
         raise StopIteration
@@ -55,7 +55,7 @@ async def test_an_error_that_futures_refuse():
 
 
 async def test_keys_are_made_with_the_usual_priority():
-    """Otherwise, clients give up on a busy machine."""
+    """Otherwise, clients would time out on a busy machine."""
 
     def priority():
         return os.getpriority(os.PRIO_PROCESS, threading.get_native_id())
@@ -64,8 +64,8 @@ async def test_keys_are_made_with_the_usual_priority():
 
 
 def test_each_event_loop_gets_its_own_results():
-    async def asks():
+    async def submit_all():
         return await asyncio.gather(*(run_in_thread(lambda number=number: number) for number in range(9)))
 
     for _ in range(3):
-        assert asyncio.run(asks()) == list(range(9))
+        assert asyncio.run(submit_all()) == list(range(9))

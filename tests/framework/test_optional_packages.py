@@ -18,6 +18,6 @@ for kind in (caveau.auth, caveau.engines):
 
 
 def test_all_engines_and_logins_can_be_loaded():
-    """They name the missing package when they need it."""
-    done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
+    """They report a missing package only when they need it."""
+    result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr

@@ -1,4 +1,4 @@
-"""Parameters of libpq in the connection URL: each has its effect, or none that anybody misses, or is refused."""
+"""libpq parameters in the connection URL: each one takes effect, is safely ignored, or is rejected."""
 
 from __future__ import annotations
 
@@ -70,14 +70,14 @@ async def test_all_at_once(postgresql: Cluster, caplog: pytest.LogCaptureFixture
     ],
 )
 def test_invalid_parameters_are_refused_without_showing_the_password(parameters: str, message: str) -> None:
-    with pytest.raises(InvalidRequest, match="connection_url: ") as refused:
+    with pytest.raises(InvalidRequest, match="connection_url: ") as caught:
         Url(f"postgres://me:hunter2@db/caveau?{parameters}")
-    assert message in str(refused.value)
-    assert "hunter2" not in str(refused.value)
+    assert message in str(caught.value)
+    assert "hunter2" not in str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("given", "read"),
+    ("text", "expected"),
     [
         ("postgres://db/x", "postgres://db/x"),
         ("postgres://db/x?connect_timeout=3", "postgres://db/x"),
@@ -85,8 +85,8 @@ def test_invalid_parameters_are_refused_without_showing_the_password(parameters:
         ("postgres://a,b/x?ssl=true&search_path=vault", "postgres://a,b/x?search_path=vault&sslmode=require"),
     ],
 )
-def test_parameters_are_passed_to_asyncpg(given: str, read: str) -> None:
-    assert Url(given)._text == read
+def test_parameters_are_passed_to_asyncpg(text: str, expected: str) -> None:
+    assert Url(text)._text == expected
 
 
 @pytest.mark.parametrize(
@@ -97,8 +97,8 @@ def test_authorities_of_the_system(parameter: str, tmp_path: Path, monkeypatch: 
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
     monkeypatch.setenv("HOME", str(tmp_path))
     url = Url(f"postgres://db/x?{parameter}")
-    given = dict(parse_qsl(url._text.partition("?")[2]))
-    assert given == {"sslrootcert": str(tmp_path / "ca.pem"), "sslmode": "verify-full"}
+    params = dict(parse_qsl(url._text.partition("?")[2]))
+    assert params == {"sslrootcert": str(tmp_path / "ca.pem"), "sslmode": "verify-full"}
 
 
 @pytest.mark.parametrize(
@@ -119,10 +119,10 @@ def test_a_mount_can_only_name_files_that_it_may_use(url: str, tmp_path: Path) -
     messages = set()
     for name in ("ca.pem", "missing.pem"):
         file = str(tmp_path / name)
-        with pytest.raises(InvalidRequest, match="namespace_files_directory") as refused:
+        with pytest.raises(InvalidRequest, match="namespace_files_directory") as caught:
             Url(url.format(file=file, quoted=quote(file, safe="")), files=ServerFiles("/srv/shared"))
-        messages.add(str(refused.value))
-    assert len(messages) == 1  # it does not tell whether the file exists
+        messages.add(str(caught.value))
+    assert len(messages) == 1  # the error does not reveal whether the file exists
     if "service" not in url:
         allowed = ServerFiles(str(tmp_path))
         Url(url.format(file=tmp_path / "ca.pem", quoted=quote(str(tmp_path), safe="")), files=allowed)
@@ -134,19 +134,19 @@ def test_a_mount_can_only_name_files_that_it_may_use(url: str, tmp_path: Path) -
 async def test_only_mounts_that_may_use_all_files_log_in_with_the_certificate_of_the_server(
     folder: str, given: bool, shown: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    authority = await asyncio.to_thread(Authority, tmp_path)
-    pair, own = [await asyncio.to_thread(authority.issue, name) for name in ("server", "client")]
+    ca = await asyncio.to_thread(Authority, tmp_path)
+    pair, client_pair = [await asyncio.to_thread(ca.issue, name) for name in ("server", "client")]
     monkeypatch.setenv("PGSSLCERT", str(pair.cert))
     monkeypatch.setenv("PGSSLKEY", str(pair.key))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.verify_mode = ssl.CERT_OPTIONAL
     await asyncio.to_thread(context.load_cert_chain, pair.cert, pair.key)
-    await asyncio.to_thread(context.load_verify_locations, authority.pem)
+    await asyncio.to_thread(context.load_verify_locations, ca.pem)
     certificates = []
     options = {}
     if given:  # as the settings tls_certificate and private_key do it
         options["ssl"] = client_context(insecure=True)
-        await asyncio.to_thread(options["ssl"].load_cert_chain, own.cert, own.key)
+        await asyncio.to_thread(options["ssl"].load_cert_chain, client_pair.cert, client_pair.key)
 
     async def database(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readexactly(8)  # the request for TLS
@@ -161,7 +161,10 @@ async def test_only_mounts_that_may_use_all_files_log_in_with_the_certificate_of
         url = Url(f"postgres://a:b@127.0.0.1:{port}/x?sslmode=require", files=ServerFiles(folder))
         with pytest.raises((asyncpg.PostgresError, asyncpg.InterfaceError, OSError)):
             await url.connect(**options)
-    names = [dict(name for (name,) in each["subject"])["commonName"] if each else None for each in certificates]
+    names = [
+        dict(name for (name,) in certificate["subject"])["commonName"] if certificate else None
+        for certificate in certificates
+    ]
     assert names == [shown]
 
 

@@ -1,4 +1,4 @@
-"""Ours are as the standard ones. Outside tests, nothing stops who changes a frozen one."""
+"""Caveau's dataclasses behave like the standard ones, except that ``frozen`` is enforced only in tests."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ def define(dataclass, **options):
     return Record
 
 
-def same(ours, theirs, what) -> None:
-    def outcome(of):
+def same(ours, theirs, operation) -> None:
+    def outcome(cls):
         try:
-            return what(of)
+            return operation(cls)
         except TypeError as error:
             return str(error).replace("'", "")
 
@@ -37,18 +37,18 @@ def same(ours, theirs, what) -> None:
 )
 def test_they_behave_like_standard_dataclasses(options):
     ours, theirs = define(dataclass, **options), define(dataclasses.dataclass, **options)
-    for what in (
-        lambda of: repr(of(name="a", parts=(1,))),
-        lambda of: asdict(replace(of(name="a"), secret="t")),
-        lambda of: of(name="a") == of(name="a", seen=1),
-        lambda of: of(name="a") == of(name="a", secret="t"),
-        lambda of: of(name="a") == "a",
-        lambda of: copy.deepcopy(of(name="a")).name,
-        lambda of: len({of(name="a"), of(name="a", seen=1)}),
-        lambda of: hasattr(of(name="a"), "__dict__"),
-        lambda of: of(name="a", other=1),
+    for operation in (
+        lambda cls: repr(cls(name="a", parts=(1,))),
+        lambda cls: asdict(replace(cls(name="a"), secret="t")),
+        lambda cls: cls(name="a") == cls(name="a", seen=1),
+        lambda cls: cls(name="a") == cls(name="a", secret="t"),
+        lambda cls: cls(name="a") == "a",
+        lambda cls: copy.deepcopy(cls(name="a")).name,
+        lambda cls: len({cls(name="a"), cls(name="a", seen=1)}),
+        lambda cls: hasattr(cls(name="a"), "__dict__"),
+        lambda cls: cls(name="a", other=1),
     ):
-        same(ours, theirs, what)
+        same(ours, theirs, operation)
 
 
 def test_own_methods_stay():

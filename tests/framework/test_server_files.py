@@ -9,7 +9,7 @@ PEM = "-----BEGIN CERTIFICATE-----\nMAo=\n-----END CERTIFICATE-----"
 
 
 @pytest.mark.parametrize(
-    ("folder", "path", "allowed"),
+    ("directory", "path", "allowed"),
     [
         ("/", "/etc/ssl/ca.pem", True),
         ("/", "ca.pem", True),
@@ -23,8 +23,8 @@ PEM = "-----BEGIN CERTIFICATE-----\nMAo=\n-----END CERTIFICATE-----"
         ("/srv/shared", "ca.pem", False),
     ],
 )
-def test_only_files_below_the_folder_can_be_used(folder, path, allowed):
-    files = ServerFiles(folder)
+def test_only_files_below_the_folder_can_be_used(directory, path, allowed):
+    files = ServerFiles(directory)
     if allowed:
         assert files.path(path) == path
     else:

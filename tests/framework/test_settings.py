@@ -1,4 +1,4 @@
-"""Settings are declared once, in the stored record. Requests, answers and the store follow from that."""
+"""Settings are declared once, in the stored record. Request parameters, responses and storage are derived from it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Long work lets others run between its slices, and only then."""
+"""Long-running work yields to other tasks when its time slice is used up, and only then."""
 
 from __future__ import annotations
 
@@ -13,31 +13,31 @@ from caveau.tests.storage.store.held import ReversingCipher
 
 @pytest.fixture
 def clock(monkeypatch):
-    """Seconds that the test sets, in a list of one."""
+    """A fake clock: a one-element list with the current time in seconds."""
     now = [0.0]
     monkeypatch.setattr(slices, "perf_counter", lambda: now[0])
     return now
 
 
 async def test_other_tasks_run_after_each_slice(clock):
-    ran = []
+    calls = []
     work = slices.Slices()
-    asyncio.get_running_loop().call_soon(ran.append, "other")
+    asyncio.get_running_loop().call_soon(calls.append, "other")
     clock[0] = 0.0002
     await work.next()
-    assert not ran
+    assert not calls
     clock[0] = 0.0003
     await work.next()
-    assert ran == ["other"]
-    asyncio.get_running_loop().call_soon(ran.append, "another")
+    assert calls == ["other"]
+    asyncio.get_running_loop().call_soon(calls.append, "another")
     clock[0] = 0.0005
     await work.next()
-    assert ran == ["other"]
+    assert calls == ["other"]
 
 
 async def test_a_loop_of_reads_lets_others_run(clock, monkeypatch):
-    """Embedded stores answer without waiting."""
-    store, ran = Store(InmemStore(), ReversingCipher()), []
+    """Embedded stores return without ever suspending."""
+    store, calls = Store(InmemStore(), ReversingCipher()), []
     get = InmemStore.get
 
     async def slow(self, key):
@@ -46,8 +46,8 @@ async def test_a_loop_of_reads_lets_others_run(clock, monkeypatch):
 
     monkeypatch.setattr(InmemStore, "get", slow)
     clock[0] = 1.0
-    asyncio.get_running_loop().call_soon(lambda: ran.append(clock[0]))
+    asyncio.get_running_loop().call_soon(lambda: calls.append(clock[0]))
     for number in range(20):
         await store.get(str(number))
-    [when] = ran
+    [when] = calls
     assert when < 1.01

@@ -1,4 +1,4 @@
-"""Requests of a server that does without aiohttp's client."""
+"""The HTTP client that the server uses in place of aiohttp's."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def fetch(client, method, url, **options):
 
 @contextlib.contextmanager
 def proxy():
-    """A proxy that opens tunnels: its address, and the heads of the requests that it gets."""
+    """Run a proxy that handles CONNECT. Yield its address and the request heads that it receives."""
     heads = []
 
     class Tunnel(socketserver.StreamRequestHandler):
@@ -34,14 +34,14 @@ def proxy():
             head = b"".join(iter(self.rfile.readline, b"\r\n")).decode()
             heads.append(head)
             host, port = head.split()[1].split(":")
-            with socket.create_connection((host, int(port))) as there:
+            with socket.create_connection((host, int(port))) as upstream:
                 self.connection.sendall(b"HTTP/1.1 200 Connected\r\n\r\n")
-                pairs = {self.connection: there, there: self.connection}
+                pairs = {self.connection: upstream, upstream: self.connection}
                 while True:
-                    for one in select.select([*pairs], [], [])[0]:
-                        if not (data := one.recv(1 << 16)):
+                    for readable in select.select([*pairs], [], [])[0]:
+                        if not (data := readable.recv(1 << 16)):
                             return
-                        pairs[one].sendall(data)
+                        pairs[readable].sendall(data)
 
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Tunnel) as server:
         thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
@@ -53,22 +53,22 @@ def proxy():
 
 @pytest.fixture
 def secure(tmp_path):
-    """An HTTPS service that answers with what it gets: its address, and its authority in PEM."""
-    authority, context = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    pair = authority.issue("service", hosts=("*.vault-internal",))
+    """An HTTPS service that echoes each request. Yields its address and its CA certificate (PEM)."""
+    ca, context = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    pair = ca.issue("service", hosts=("*.vault-internal",))
     context.load_cert_chain(pair.cert, pair.key)
-    with serving(lambda request, body: [request.command, request.path, body.decode()], context) as place:
-        yield place, authority.pem.read_text()
+    with serving(lambda request, body: [request.command, request.path, body.decode()], context) as address:
+        yield address, ca.pem.read_text()
 
 
 def test_through_a_proxy(secure, monkeypatch):
-    place, trusted = secure
+    target, trusted = secure
     with proxy() as (address, heads):
         monkeypatch.setenv("https_proxy", f"http://ann:s3cret@{address}")
         monkeypatch.setenv("no_proxy", "")
-        found = fetch(StdlibHttpClient(trusted), "POST", f"https://{place}/a?b=c", body=b"x")
-    assert found == (200, b'["POST", "/a?b=c", "x"]')
-    assert heads[0].startswith(f"CONNECT {place} ")
+        response = fetch(StdlibHttpClient(trusted), "POST", f"https://{target}/a?b=c", body=b"x")
+    assert response == (200, b'["POST", "/a?b=c", "x"]')
+    assert heads[0].startswith(f"CONNECT {target} ")
     assert "Proxy-Authorization: Basic YW5uOnMzY3JldA==" in heads[0].replace("proxy-a", "Proxy-A")
 
 
@@ -79,62 +79,62 @@ def test_other_authorities_are_not_trusted(secure):
 
 @pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
 def test_a_pod_of_the_vault_chart_is_known_by_the_wildcard_of_its_service(secure, loop):
-    place, trusted = secure
+    address, trusted = secure
 
-    async def ask(name):
+    async def fetch_as(name):
         client = StdlibHttpClient(client_context(trusted), server_name=name, short_wildcards=True)
-        return (await client.request("GET", f"https://{place}/a", body=b"x")).body
+        return (await client.request("GET", f"https://{address}/a", body=b"x")).body
 
     with asyncio.Runner(loop_factory=loop) as runner:
-        assert runner.run(ask("vault-0.vault-internal")) == b'["GET", "/a", "x"]'
+        assert runner.run(fetch_as("vault-0.vault-internal")) == b'["GET", "/a", "x"]'
         with pytest.raises(TransportError, match=r"not valid for 'vault-0\.vault'"):
-            runner.run(ask("vault-0.vault"))
+            runner.run(fetch_as("vault-0.vault"))
 
 
 def test_errors_and_redirects_are_answers():
-    def answer(request, body):
+    def handle(request, body):
         raise Refusal(302 if request.path == "/moved" else 404, {"no": 1}, {"Location": "/elsewhere"})
 
-    with serving(answer) as place:
-        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/moved") == (302, b'{"no": 1}')
-        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/none") == (404, b'{"no": 1}')
+    with serving(handle) as address:
+        assert fetch(StdlibHttpClient(), "GET", f"http://{address}/moved") == (302, b'{"no": 1}')
+        assert fetch(StdlibHttpClient(), "GET", f"http://{address}/none") == (404, b'{"no": 1}')
 
 
 def test_an_answer_that_is_cut_short_is_none():
-    with answering(http_answer("200 OK", '{"a": ', missing=40)) as place:
+    with answering(http_answer("200 OK", '{"a": ', missing=40)) as address:
         with pytest.raises(TransportError, match="cut short"):
-            fetch(StdlibHttpClient(), "GET", f"http://{place}/")
-        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/", max_body_bytes=3) == (200, b'{"a')
+            fetch(StdlibHttpClient(), "GET", f"http://{address}/")
+        assert fetch(StdlibHttpClient(), "GET", f"http://{address}/", max_body_bytes=3) == (200, b'{"a')
 
 
 def test_a_header_value_cannot_add_headers():
     received = []
-    with serving(lambda request, body: received.append(request.headers["X-Name"])) as place:
+    with serving(lambda request, body: received.append(request.headers["X-Name"])) as address:
         for value in ("a\r\nX-Injected: 1", "a\nX-Injected: 1", "a\rb", "a\r\n b", "a\0b"):
             with pytest.raises(TransportError, match="line break"):
-                fetch(StdlibHttpClient(), "GET", f"http://{place}/", headers={"X-Name": value})
-        fetch(StdlibHttpClient(), "GET", f"http://{place}/", headers={"X-Name": "from a file\n"})
+                fetch(StdlibHttpClient(), "GET", f"http://{address}/", headers={"X-Name": value})
+        fetch(StdlibHttpClient(), "GET", f"http://{address}/", headers={"X-Name": "from a file\n"})
     assert received == ["from a file"]
 
 
 @pytest.mark.parametrize("banner", [b"SSH-2.0-private\r\n", b"HTTP/private 200 OK\r\n\r\n"])
 def test_the_response_of_another_kind_of_service_is_not_quoted(banner):
-    with answering(banner) as place, pytest.raises(TransportError, match=r"^the response is not HTTP$"):
-        fetch(StdlibHttpClient(), "GET", f"http://{place}/")
+    with answering(banner) as address, pytest.raises(TransportError, match=r"^the response is not HTTP$"):
+        fetch(StdlibHttpClient(), "GET", f"http://{address}/")
 
 
 def test_proxies_can_be_ignored(secure, monkeypatch):
-    place, trusted = secure
+    target, trusted = secure
     with proxy() as (address, heads):
         monkeypatch.setenv("https_proxy", f"http://{address}")
         monkeypatch.setenv("no_proxy", "")
-        assert fetch(StdlibHttpClient(trusted, proxies=False), "GET", f"https://{place}/")[0] == 200
+        assert fetch(StdlibHttpClient(trusted, proxies=False), "GET", f"https://{target}/")[0] == 200
     assert heads == []
 
 
 def test_header_values_are_sent_as_utf8():
-    with serving(lambda request, body: request.headers["X-Name"].encode("latin-1")) as place:
-        assert fetch(StdlibHttpClient(), "GET", f"http://{place}/", headers={"X-Name": "équipe/組"})[1] == (
+    with serving(lambda request, body: request.headers["X-Name"].encode("latin-1")) as address:
+        assert fetch(StdlibHttpClient(), "GET", f"http://{address}/", headers={"X-Name": "équipe/組"})[1] == (
             "équipe/組".encode()
         )
 

@@ -1,4 +1,4 @@
-"""Servers of two versions read what the other one has stored."""
+"""Older and newer server versions can read each other's stored records."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ class LaterRequest(Request):
     region: Annotated[str, Field("A region.")] = later_field("")
 
 
-def moved(record: object, to: Any) -> Any:
-    """What a server reads that knows the record as ``to``."""
-    return from_stored(to, json.loads(to_stored(record)))
+def moved(record: object, cls: Any) -> Any:
+    """Store ``record`` and read it back as the class ``cls``, as a server of another version would."""
+    return from_stored(cls, json.loads(to_stored(record)))
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,8 @@ def test_a_later_version_reads_older_records() -> None:
 
 
 def test_an_older_version_reads_records_without_later_settings() -> None:
-    assert json.loads(to_stored([LaterRole("a", 3)])) == [{"url": "a", "size": 3}]  # as even the first version needs it
+    # the format that even the first version can read
+    assert json.loads(to_stored([LaterRole("a", 3)])) == [{"url": "a", "size": 3}]
 
 
 def test_what_can_be_ignored_is_ignored() -> None:

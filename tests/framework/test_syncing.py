@@ -15,12 +15,12 @@ from caveau.framework import files
 
 @pytest.fixture
 def fully(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    """The function with which macOS waits for the disk itself."""
-    asked = Mock()
-    monkeypatch.setattr(files, "fcntl", SimpleNamespace(fcntl=asked, F_FULLFSYNC=51), raising=False)
+    """Simulate macOS, and return the mock of ``fcntl`` that receives the ``F_FULLFSYNC`` calls."""
+    fcntl_mock = Mock()
+    monkeypatch.setattr(files, "fcntl", SimpleNamespace(fcntl=fcntl_mock, F_FULLFSYNC=51), raising=False)
     monkeypatch.setattr(sys, "platform", "darwin")
     monkeypatch.delattr(os, "fdatasync")
-    return asked
+    return fcntl_mock
 
 
 def test_macos_waits_for_the_disk_itself(fully: Mock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -22,11 +22,11 @@ def write(data: dict[str, Any], before: TokenSettings | None = None) -> TokenSet
 
 def test_settings_are_stored_and_shown():
     settings = write({"token_policies": "a,B", "token_ttl": "1h", "token_bound_cidrs": ["10.0.0.0/8", "1.2.3.4/32"]})
-    shown = settings.wire()
-    assert shown["token_policies"] == ("a", "B")
-    assert shown["token_ttl"] == 3600
-    assert shown["token_bound_cidrs"] == ["10.0.0.0/8", "1.2.3.4"]
-    assert "ttl" not in shown
+    data = settings.wire()
+    assert data["token_policies"] == ("a", "B")
+    assert data["token_ttl"] == 3600
+    assert data["token_bound_cidrs"] == ["10.0.0.0/8", "1.2.3.4"]
+    assert "ttl" not in data
     assert TokenSettings.load(orjson.loads(orjson.dumps(settings))) == settings
 
 

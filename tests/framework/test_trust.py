@@ -1,4 +1,4 @@
-"""Whom a client trusts, in real handshakes that never leave memory."""
+"""Which server certificates a client trusts, tested with real in-memory TLS handshakes."""
 
 from __future__ import annotations
 
@@ -25,34 +25,39 @@ PEM = serialization.Encoding.PEM
 
 @pytest.fixture(scope="module")
 def secret(tmp_path_factory):
-    """As `kubectl create secret tls` makes one: a certificate for localhost, of a private CA, and its key."""
-    folder = tmp_path_factory.mktemp("tls")
+    """A directory like a mounted Kubernetes TLS secret, with a certificate for localhost, and its private CA (PEM)."""
+    directory = tmp_path_factory.mktemp("tls")
     key, ca_key = ec.generate_private_key(ec.SECP256R1()), ec.generate_private_key(ec.SECP256R1())
     name, ca = (x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text)]) for text in ("localhost", "CA"))
     now = datetime.datetime.now(datetime.UTC)
     day = datetime.timedelta(days=1)
     draft = x509.CertificateBuilder().serial_number(1).not_valid_before(now - day).not_valid_after(now + day)
-    made = (draft.subject_name(name).issuer_name(ca).public_key(key.public_key())
+    leaf = (draft.subject_name(name).issuer_name(ca).public_key(key.public_key())
             .add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), critical=False)
             .sign(ca_key, hashes.SHA256()))  # fmt: skip
-    own = (draft.subject_name(ca).issuer_name(ca).public_key(ca_key.public_key())
+    ca_cert = (draft.subject_name(ca).issuer_name(ca).public_key(ca_key.public_key())
            .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
            .sign(ca_key, hashes.SHA256()))  # fmt: skip
-    (folder / "tls.crt").write_bytes(made.public_bytes(PEM))
-    (folder / "tls.key").write_bytes(
+    (directory / "tls.crt").write_bytes(leaf.public_bytes(PEM))
+    (directory / "tls.key").write_bytes(
         key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     )
-    (folder / "..data").mkdir()
-    (tmp_path_factory.mktemp("ca") / "ca.crt").write_bytes(own.public_bytes(PEM))
-    return folder, own.public_bytes(PEM).decode()
+    (directory / "..data").mkdir()
+    (tmp_path_factory.mktemp("ca") / "ca.crt").write_bytes(ca_cert.public_bytes(PEM))
+    return directory, ca_cert.public_bytes(PEM).decode()
 
 
-def shake_hands(folder, context: ssl.SSLContext, name: str = "localhost") -> None:
-    """Raises ssl.SSLError."""
+def shake_hands(directory, context: ssl.SSLContext, name: str = "localhost") -> None:
+    """Perform a TLS handshake with a server that uses the certificate in ``directory``. Raises ssl.SSLError on
+    failure.
+    """
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    server.load_cert_chain(folder / "tls.crt", folder / "tls.key")
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-    ends = [context.wrap_bio(back, there, server_hostname=name), server.wrap_bio(there, back, server_side=True)]
+    server.load_cert_chain(directory / "tls.crt", directory / "tls.key")
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = [
+        context.wrap_bio(to_client, to_server, server_hostname=name),
+        server.wrap_bio(to_server, to_client, server_side=True),
+    ]
     for _ in range(3):
         for end in ends:
             try:
@@ -62,20 +67,20 @@ def shake_hands(folder, context: ssl.SSLContext, name: str = "localhost") -> Non
 
 
 def test_a_certificate_is_trusted_by_its_ca_or_by_itself(secret):
-    folder, ca = secret
-    shake_hands(folder, client_context(ca))
-    shake_hands(folder, client_context(certificates(str(folder / "tls.crt"))))
-    shake_hands(folder, client_context(certificates(str(folder))))
+    directory, ca = secret
+    shake_hands(directory, client_context(ca))
+    shake_hands(directory, client_context(certificates(str(directory / "tls.crt"))))
+    shake_hands(directory, client_context(certificates(str(directory))))
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(folder, client_context())  # the system's CAs
+        shake_hands(directory, client_context())  # the system's CAs
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(folder, client_context(ca), "other.example")
+        shake_hands(directory, client_context(ca), "other.example")
 
 
 def test_a_wildcard_may_stand_directly_below_a_single_name(tmp_path):
-    authority = Authority(tmp_path)
-    authority.issue("tls", hosts=("*.vault-internal", "a.b.example"))
-    context = client_context(authority.pem.read_text())
+    ca = Authority(tmp_path)
+    ca.issue("tls", hosts=("*.vault-internal", "a.b.example"))
+    context = client_context(ca.pem.read_text())
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(tmp_path, context, "vault-0.vault-internal")
     assert not accept_short_wildcards(context, "a.b.example")  # OpenSSL itself checks other names
@@ -93,19 +98,26 @@ def test_a_wildcard_may_stand_directly_below_a_single_name(tmp_path):
 
 
 def test_a_context_without_the_certificate_of_the_client_trusts_the_same(secret, tmp_path):
-    folder, ca = secret
-    shake_hands(folder, without_certificate(client_context(ca)))
+    directory, ca = secret
+    shake_hands(directory, without_certificate(client_context(ca)))
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(folder, without_certificate(client_context(ca)), "other.example")
+        shake_hands(directory, without_certificate(client_context(ca)), "other.example")
     with pytest.raises(ssl.SSLCertVerificationError):
-        shake_hands(folder, without_certificate(client_context()))
-    shake_hands(folder, without_certificate(client_context(insecure=True)))
-    own = x509.load_pem_x509_certificate((folder / "tls.crt").read_bytes())
-    key = serialization.load_pem_private_key((folder / "tls.key").read_bytes(), None)
-    signed = (x509.CertificateBuilder(own.subject, own.subject, key.public_key(), 1, own.not_valid_before_utc,
-                                      own.not_valid_after_utc, own.extensions).sign(key, hashes.SHA256()))  # fmt: skip
-    (tmp_path / "tls.crt").write_bytes(signed.public_bytes(PEM))  # it is no CA, and trusted all the same
-    (tmp_path / "tls.key").write_bytes((folder / "tls.key").read_bytes())
+        shake_hands(directory, without_certificate(client_context()))
+    shake_hands(directory, without_certificate(client_context(insecure=True)))
+    leaf = x509.load_pem_x509_certificate((directory / "tls.crt").read_bytes())
+    key = serialization.load_pem_private_key((directory / "tls.key").read_bytes(), None)
+    signed = x509.CertificateBuilder(
+        leaf.subject,
+        leaf.subject,
+        key.public_key(),
+        1,
+        leaf.not_valid_before_utc,
+        leaf.not_valid_after_utc,
+        leaf.extensions,
+    ).sign(key, hashes.SHA256())
+    (tmp_path / "tls.crt").write_bytes(signed.public_bytes(PEM))  # not a CA, but trusted anyway
+    (tmp_path / "tls.key").write_bytes((directory / "tls.key").read_bytes())
     trusting = client_context(signed.public_bytes(PEM).decode())
     shake_hands(tmp_path, without_certificate(trusting, str(tmp_path / "tls.crt")))
 

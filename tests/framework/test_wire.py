@@ -22,10 +22,10 @@ looks_right = st.from_regex(r"\A[+-]?[0-9.]{1,30}(ns|us|µs|ms|s|m|h|d|x)?([0-9]
 @few
 @given(anything | looks_right)
 def test_parsing_raises_nothing_but_value_error(raw):
-    for name, each in WIRES.items():
+    for name, wire_type in WIRES.items():
         note(name)
         with contextlib.suppress(ValueError):
-            each.parse(raw)
+            wire_type.parse(raw)
 
 
 @few

@@ -1,4 +1,4 @@
-"""YAML from clients is read safely, and neither takes long nor becomes large."""
+"""YAML from clients is parsed safely, in bounded time and memory."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_what_users_write(text, value):
 
 
 def _doubled(form: str) -> str:
-    """Each line has the one before it twice."""
+    """Return YAML in which each line refers to the previous one twice, so that it expands exponentially."""
     return "a0: &a0 {x: y}\n" + "".join(form.format(n=n, m=n - 1) for n in range(1, 60))
 
 
@@ -68,7 +68,7 @@ def _of_a_template(text, tmp_path):
     f"shop/a: &a {{b: {'x' * 1_000_000}}}\nshop/b: [{'*a, ' * 1000}]",
 ], ids=["aliases", "merges", "circle", "brackets", "dashes", "json", "long text"])  # fmt: skip
 def test_no_reader_of_yaml_ends_or_fills_the_process(read, text, tmp_path):
-    """Some of these texts stand for 2^60 values, and the others would end the process."""
+    """Some of these inputs expand to 2^60 values, and the others would crash the process."""
     with pytest.raises((FolderError, CommandError, TemplateError)):
         read(text, tmp_path)
 

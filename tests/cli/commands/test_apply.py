@@ -1,4 +1,4 @@
-"""``caveau apply`` and ``caveau plan``, as people and pipelines use them."""
+"""``caveau apply`` and ``caveau plan``, used interactively and in CI pipelines."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def server() -> Iterator[Server]:
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A folder with files, of which SOPS has encrypted one."""
+    """A directory of configuration files, one of which is encrypted with SOPS."""
     if not shutil.which("sops"):
         pytest.skip("needs sops (go-sops, from conda-forge)")
     key = tmp_path / "key.txt"
@@ -59,8 +59,8 @@ def test_a_folder_with_an_encrypted_file(caveau, at_server, folder):
     planned = caveau("plan", "-detailed-exitcode", str(folder))
     assert planned.code == 2
     assert "+ shop/db" in planned.out
-    made = caveau("apply", str(folder))
-    assert (made.code, made.out.splitlines()[-1]) == (0, "4 created. 0 unchanged."), made.err
+    applied = caveau("apply", str(folder))
+    assert (applied.code, applied.out.splitlines()[-1]) == (0, "4 created. 0 unchanged."), applied.err
     again = caveau("plan", "-detailed-exitcode", str(folder))
     assert (again.code, again.out) == (0, "No changes. 4 unchanged.\n")
     assert caveau("kv", "get", "-field=password", "shop/db").out == "hunter2 ${not} a variable"
@@ -72,17 +72,17 @@ def test_a_folder_with_an_encrypted_file(caveau, at_server, folder):
     ]
     other = caveau("apply", "-var=team=shop", str(folder))
     assert "~ auth/userpass/users/ann: token_policies" in other.out
-    shown = "".join(text for each in (planned, made, again, changed, other) for text in (each.out, each.err))
-    assert not any(secret in shown for secret in HIDDEN)
+    output = "".join(text for result in (planned, applied, again, changed, other) for text in (result.out, result.err))
+    assert not any(secret in output for secret in HIDDEN)
 
 
 def test_the_server_warns_of_what_is_unwise(caveau, at_server, tmp_path):
     caveau("secrets", "enable", "-path=shop", "kv-v2")
     file = tmp_path / "a.yaml"
     file.write_text("""sys/policies/acl/wrong: {policy: 'path "shop/db" { capabilities = ["read"] }'}""")
-    done = caveau("apply", str(file))
-    assert done.code == 0
-    assert 'sys/policies/acl/wrong: The rule for "shop/db" has no effect' in done.err
+    result = caveau("apply", str(file))
+    assert result.code == 0
+    assert 'sys/policies/acl/wrong: The rule for "shop/db" has no effect' in result.err
 
 
 def test_a_person_sees_first_what_is_deleted(caveau, at_server, tmp_path):
@@ -90,16 +90,16 @@ def test_a_person_sees_first_what_is_deleted(caveau, at_server, tmp_path):
     caveau("kv", "put", "old/db", "a=b")
     caveau("policy", "write", "old", "-", stdin="")
     (tmp_path / "a.yaml").write_text("owns: [old]\nold/new: {a: b}")
-    refused = caveau("apply", str(tmp_path), typed="\n")
-    assert (refused.code, refused.err) == (1, "Nothing was changed.\n")
-    assert refused.out.startswith("- old/db\nNo file describes this object. Delete it, with everything inside? [y/N] ")
+    rejected = caveau("apply", str(tmp_path), typed="\n")
+    assert (rejected.code, rejected.err) == (1, "Nothing was changed.\n")
+    assert rejected.out.startswith("- old/db\nNo file describes this object. Delete it, with everything inside? [y/N] ")
     assert caveau("kv", "get", "old/new").code == 2
     agreed = caveau("apply", str(tmp_path), typed="y\n")
     assert (agreed.code, agreed.out.splitlines()[-1]) == (0, "1 created, 1 deleted. 0 unchanged."), agreed.err
     caveau("kv", "put", "old/db", "a=b")
     assert caveau("apply", "-yes", str(tmp_path), typed="").out.startswith("- old/db\n1 deleted.")
     caveau("kv", "put", "old/db", "a=b")
-    assert caveau("apply", str(tmp_path)).out.startswith("- old/db\n1 deleted.")  # a pipeline is not asked
+    assert caveau("apply", str(tmp_path)).out.startswith("- old/db\n1 deleted.")  # no prompt without a terminal
 
 
 def test_nothing_is_deleted_in_the_middle_of_a_checkout(caveau, at_server, tmp_path):
@@ -108,8 +108,8 @@ def test_nothing_is_deleted_in_the_middle_of_a_checkout(caveau, at_server, tmp_p
     (tmp_path / "a.yaml").write_text("owns: [old/kept, old]")
     (tmp_path / ".git").mkdir()
     (tmp_path / ".git" / "index.lock").write_text("")
-    refused = caveau("apply", str(tmp_path))
-    assert (refused.code, "a Git command is not finished" in refused.err) == (1, True)
+    rejected = caveau("apply", str(tmp_path))
+    assert (rejected.code, "a Git command is not finished" in rejected.err) == (1, True)
     assert caveau("kv", "get", "-field=a", "old/kept").out.strip() == "b"
     assert caveau("apply", "-yes", str(tmp_path)).code == 0
 
@@ -141,8 +141,8 @@ def test_an_export_can_encrypt_the_secrets(caveau, at_server, folder, tmp_path, 
     caveau("apply", str(folder))
     recipient = re.search("age1[0-9a-z]+", (tmp_path / "key.txt").read_text())
     monkeypatch.setenv("SOPS_AGE_RECIPIENTS", recipient[0])
-    done = caveau("export", "-sops", str(tmp_path / "sealed"))
-    assert done.code == 0, done.err
+    result = caveau("export", "-sops", str(tmp_path / "sealed"))
+    assert result.code == 0, result.err
     assert "ENC[" in (tmp_path / "sealed" / "secrets" / "shop.yaml").read_text()
     assert caveau("plan", str(tmp_path / "sealed")).out.startswith("No changes.")
 
@@ -153,8 +153,8 @@ def test_openbao_can_be_described_too(caveau, monkeypatch, tmp_path):
     with bao_server() as bao:
         monkeypatch.setenv("VAULT_ADDR", bao.address)
         monkeypatch.setenv("VAULT_TOKEN", bao.token)
-        made = caveau("apply", home)
-        assert made.code == 0, made.err
+        applied = caveau("apply", home)
+        assert applied.code == 0, applied.err
         assert caveau("plan", home).out.startswith("No changes.")
         assert caveau("export", "-secrets", str(tmp_path / "bao")).code == 0
         assert caveau("plan", str(tmp_path / "bao")).out.startswith("No changes.")
@@ -182,7 +182,7 @@ def test_openbao_can_be_described_too(caveau, monkeypatch, tmp_path):
 def test_mistakes_name_the_place_and_what_to_do(caveau, at_server, tmp_path, text, message):
     caveau("secrets", "enable", "-path=shop", "kv-v2")
     (tmp_path / "a.yaml").write_text(text)
-    done = caveau("apply", str(tmp_path / "a.yaml"))
-    assert done.code in (1, 2)
-    assert message in done.err
-    assert "hunter2" not in done.err
+    result = caveau("apply", str(tmp_path / "a.yaml"))
+    assert result.code in (1, 2)
+    assert message in result.err
+    assert "hunter2" not in result.err

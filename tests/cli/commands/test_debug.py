@@ -1,4 +1,4 @@
-"""``debug``: what is in the package, and what it says of what is not."""
+"""``debug``: the contents of the bundle, and how missing data is reported."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ def _at_once(monkeypatch):
 
 
 def test_a_package(caveau, tmp_path):
-    place = tmp_path / "found.tar.gz"
+    output = tmp_path / "found.tar.gz"
     with serving(Answer(200, {"Gauges": []})) as stub:
-        ran = caveau(
-            "debug", f"-address={stub.address}", f"-output={place}", "-target=metrics", "-target=pprof", *SHORT
+        result = caveau(
+            "debug", f"-address={stub.address}", f"-output={output}", "-target=metrics", "-target=pprof", *SHORT
         )
-    assert (ran.code, ran.out.splitlines()[-1]) == (0, f"Success! Bundle written to: {place}")
-    assert stat.S_IMODE(place.stat().st_mode) == 0o600
-    with tarfile.open(place) as archive:
-        files = {each.name: archive.extractfile(each).read() for each in archive.getmembers()}
+    assert (result.code, result.out.splitlines()[-1]) == (0, f"Success! Bundle written to: {output}")
+    assert stat.S_IMODE(output.stat().st_mode) == 0o600
+    with tarfile.open(output) as archive:
+        files = {member.name: archive.extractfile(member).read() for member in archive.getmembers()}
     index = json.loads(files["found/index.json"])
     assert index["output"].pop("files") == ["metrics.json"]
     ((directory, profiles),) = index["output"].items()
@@ -45,26 +45,28 @@ def test_a_package(caveau, tmp_path):
 
 
 def test_a_directory_and_the_log(caveau, tmp_path):
-    place = tmp_path / "found"
+    output = tmp_path / "found"
     with serving(Answer(200, {"a": 1})) as stub:
-        ran = caveau("debug", f"-address={stub.address}", f"-output={place}", "-compress=false", *SHORT)
-    assert ran.code == 0
-    assert {each.name for each in place.iterdir() if each.is_file()} == {
+        result = caveau("debug", f"-address={stub.address}", f"-output={output}", "-compress=false", *SHORT)
+    assert result.code == 0
+    assert {path.name for path in output.iterdir() if path.is_file()} == {
         "caveau.log", "config.json", "host_info.json", "index.json", "metrics.json", "requests.json",
         "server_status.json",
     }  # fmt: skip
-    ((status,), (config,)) = (json.loads((place / name).read_text()) for name in ("server_status.json", "config.json"))
+    ((status,), (config,)) = (json.loads((output / name).read_text()) for name in ("server_status.json", "config.json"))
     assert (status.keys(), config["config"]) == ({"health", "seal", "timestamp"}, {"a": 1})
-    assert stat.S_IMODE(place.stat().st_mode) == 0o700
-    assert "/v1/sys/monitor?log_format=standard&log_level=trace" in [asked.path for asked in stub.asked]
+    assert stat.S_IMODE(output.stat().st_mode) == 0o700
+    assert "/v1/sys/monitor?log_format=standard&log_level=trace" in [request.path for request in stub.asked]
 
 
 def test_missing_answers_are_reported(caveau, tmp_path):
-    place = tmp_path / "found"
+    output = tmp_path / "found"
     with serving(Answer(200, {"initialized": True}), Answer(403, {"errors": ["permission denied"]})) as stub:
-        ran = caveau("debug", f"-address={stub.address}", f"-output={place}", "-compress=false", "-target=host", *SHORT)
-    assert (ran.code, "1 answers are missing" in ran.out) == (0, True)
-    (error,) = json.loads((place / "index.json").read_text())["errors"]
+        result = caveau(
+            "debug", f"-address={stub.address}", f"-output={output}", "-compress=false", "-target=host", *SHORT
+        )
+    assert (result.code, "1 answers are missing" in result.out) == (0, True)
+    (error,) = json.loads((output / "index.json").read_text())["errors"]
     assert "permission denied" in error["error"]
 
 
@@ -72,28 +74,28 @@ def test_missing_answers_are_reported(caveau, tmp_path):
     ("argument", "message"), [("-target=nope", "-target names nothing to collect"), ("-output=.", ". already exists")]
 )
 def test_wrong_use(caveau, argument, message):
-    ran = caveau("debug", argument, "-compress=false", *SHORT)
-    assert (ran.code, message in ran.err) == (1, True)
+    result = caveau("debug", argument, "-compress=false", *SHORT)
+    assert (result.code, message in result.err) == (1, True)
 
 
 def test_targets_can_stand_in_one_flag(caveau, tmp_path):
-    place = tmp_path / "found"
+    output = tmp_path / "found"
     with serving(Answer(200, {"initialized": True}), Answer(200, {"data": {"cpu": []}})) as stub:
-        ran = caveau(
-            "debug", f"-address={stub.address}", f"-output={place}", "-compress=false", "-target=host,nope", *SHORT
+        result = caveau(
+            "debug", f"-address={stub.address}", f"-output={output}", "-compress=false", "-target=host,nope", *SHORT
         )
-    assert ran.code == 0
-    assert "-target: nope ignored; use config, host, " in ran.err
+    assert result.code == 0
+    assert "-target: nope ignored; use config, host, " in result.err
 
 
 def test_short_intervals_are_raised_to_the_minimum(caveau, monkeypatch):
     monkeypatch.undo()
-    ran = caveau("debug", f"-address=http://{NOWHERE}", "-interval=1s")
-    assert "-interval is raised to its minimum, 5s" in ran.err
-    assert "-duration" not in ran.err
+    result = caveau("debug", f"-address=http://{NOWHERE}", "-interval=1s")
+    assert "-interval is raised to its minimum, 5s" in result.err
+    assert "-duration" not in result.err
 
 
 def test_no_server(caveau, tmp_path):
-    ran = caveau("debug", f"-address=http://{NOWHERE}", f"-output={tmp_path}/x", *SHORT)
-    assert (ran.code, "connection refused" in ran.err) == (2, True)
+    result = caveau("debug", f"-address=http://{NOWHERE}", f"-output={tmp_path}/x", *SHORT)
+    assert (result.code, "connection refused" in result.err) == (2, True)
     assert not (tmp_path / "x.tar.gz").exists()

@@ -1,4 +1,4 @@
-"""``events subscribe`` prints events as they come."""
+"""``events subscribe`` prints events as they arrive."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ LINES = b'{"id":"1"}\n{"id":"2"}\n'
 
 def test_events_are_printed_until_the_server_ends_the_subscription(caveau):
     with serving(Answer(200, LINES)) as stub:
-        ran = caveau("events", "subscribe", f"-address={stub.address}", "-namespaces=a", "-namespaces=b/*",
+        result = caveau("events", "subscribe", f"-address={stub.address}", "-namespaces=a", "-namespaces=b/*",
                      "-filter=operation != write", "kv*")  # fmt: skip
-    assert (ran.code, ran.out) == (1, LINES.decode())
-    assert ran.err == "The server has ended the subscription: its log says why.\n"
+    assert (result.code, result.out) == (1, LINES.decode())
+    assert result.err == "The server has ended the subscription: its log says why.\n"
     assert stub.asked[0].path == (
         "/v1/sys/events/subscribe/kv%2A?filter=operation+%21%3D+write&json=true&namespaces=a&namespaces=b%2F%2A"
     )
@@ -20,6 +20,6 @@ def test_events_are_printed_until_the_server_ends_the_subscription(caveau):
 
 def test_a_refusal(caveau):
     with serving(Answer(403, {"errors": ["permission denied"]})) as stub:
-        ran = caveau("events", "subscribe", f"-address={stub.address}", "kv*")
-    assert ran.code == 2
-    assert ran.err.startswith("Error subscribing to events: Error making API request.\n\nURL: GET ")
+        result = caveau("events", "subscribe", f"-address={stub.address}", "kv*")
+    assert result.code == 2
+    assert result.err.startswith("Error subscribing to events: Error making API request.\n\nURL: GET ")

@@ -68,11 +68,11 @@ def test_copied_grants_never_allow_more(caveau, source, monkeypatch, start_targe
     with start_target() as target:
         for variable, value in (("ADDR", target.address), ("TOKEN", target.token), ("FROM_TOKEN", source.token)):
             monkeypatch.setenv(f"VAULT_{variable}", value)
-        ran, new = caveau("operator", "copy", f"-from={source.address}"), client_of(target)
+        result, new = caveau("operator", "copy", f"-from={source.address}"), client_of(target)
         if start_target is caveau_server:
             assert {name: opened(new.read(f"sys/grants/entity/name/{name}"))["grants"] for name in GRANTS} == GRANTS
             return
-        report = " ".join((ran.out + ran.err).split())
+        report = " ".join((result.out + result.err).split())
         for problem in ("literal path kv/+/, so", "kv/a/*/, whose grant restricts", "would override the restricting"):
             assert problem in report
         for name in ("bob", "eve"):

@@ -1,4 +1,6 @@
-"""``kv`` where the oracle is no guide: people at terminals, wrapping, tokens that may not patch."""
+"""``kv`` cases that the comparison with the reference CLI does not cover: terminals, wrapping, and tokens without the
+patch capability.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,7 @@ def test_a_space_at_the_end_is_part_of_a_name(caveau: Runner) -> None:
 
 
 def test_a_path_leads_out_of_no_mount(caveau: Runner) -> None:
-    """To delete the metadata is to delete all versions."""
+    """Deleting the metadata would delete all versions."""
     with serving(MOUNT, Answer(204)) as stub:
         assert run(caveau, stub, "kv", "delete", "-mount=secret", "../metadata/app")[0] == 0
     assert (stub.asked[-1].method, stub.asked[-1].path) == ("DELETE", "/v1/secret/data/metadata/app")
@@ -40,11 +42,11 @@ def test_a_path_leads_out_of_no_mount(caveau: Runner) -> None:
 
 @pytest.mark.parametrize("action", ["delete", "undelete", "destroy"])
 def test_no_versions_are_not_the_latest_one(caveau: Runner, action: str) -> None:
-    """``-versions="$VERSIONS"``, where that is not set."""
+    """This happens with ``-versions="$VERSIONS"`` if the variable is unset."""
     with serving(MOUNT) as stub:
         code, _, err = run(caveau, stub, "kv", action, "-versions=", "secret/app")
     assert (code, "No version" in err) == (1, True)
-    assert all(asked.method == "GET" for asked in stub.asked)
+    assert all(request.method == "GET" for request in stub.asked)
 
 
 def test_put_names_the_keys_it_drops_to_a_person(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -53,7 +55,7 @@ def test_put_names_the_keys_it_drops_to_a_person(caveau: Runner, monkeypatch: py
         code, _, err = run(caveau, stub, "kv", "put", "secret/db", "password=new")
     assert code == 0
     assert "no longer has: host, user." in err
-    assert [asked.method for asked in stub.asked] == ["GET", "GET", "PUT"]
+    assert [request.method for request in stub.asked] == ["GET", "GET", "PUT"]
     assert "u" not in err.split(":")[0]
 
 
@@ -71,7 +73,7 @@ def test_put_asks_nothing_more_for_a_script(caveau: Runner) -> None:
     with serving(MOUNT, WRITTEN) as stub:
         code, _, err = run(caveau, stub, "kv", "put", "secret/db", "password=new")
     assert (code, err) == (0, "")
-    assert [asked.method for asked in stub.asked] == ["GET", "PUT"]
+    assert [request.method for request in stub.asked] == ["GET", "PUT"]
 
 
 @pytest.mark.parametrize("status", [403, 405])
@@ -101,7 +103,7 @@ def test_a_wrapped_secret_is_shown_as_such(caveau: Runner) -> None:
     with serving(MOUNT, wrapped) as stub:
         code, out, _ = run(caveau, stub, "kv", "get", "-wrap-ttl=60", "-field=wrapping_token", "secret/db")
         assert (code, out) == (0, "hvs.w")
-    assert "x-vault-wrap-ttl" not in stub.asked[0].headers  # the look at the mount is not to be wrapped
+    assert "x-vault-wrap-ttl" not in stub.asked[0].headers  # the mount lookup must not be wrapped
     assert stub.asked[1].headers["x-vault-wrap-ttl"] == "1m0s"
 
 
@@ -129,9 +131,11 @@ def test_mount_in_the_middle_of_a_path(caveau: Runner) -> None:
 
 
 def test_the_metadata_show_who_has_written_a_version(caveau: Runner) -> None:
-    who = {"operation": "create", "actor": "userpass-ann"}
-    found = Answer(200, {"data": {"last_updated_by": who, "versions": {"1": {"created_by": who, "deleted_by": None}}}})
-    with serving(MOUNT, found) as stub:
+    actor = {"operation": "create", "actor": "userpass-ann"}
+    metadata = Answer(
+        200, {"data": {"last_updated_by": actor, "versions": {"1": {"created_by": actor, "deleted_by": None}}}}
+    )
+    with serving(MOUNT, metadata) as stub:
         _, out, _ = caveau("kv", "metadata", "get", f"-address={stub.address}", "secret/app")
     assert 'created_by    {"actor":"userpass-ann","operation":"create"}\n' in out
     assert "deleted_by    <nil>\n" in out
@@ -147,10 +151,10 @@ def test_a_destroyed_version_shows_its_metadata_only(caveau: Runner) -> None:
 
 
 def test_a_person_who_mistypes_a_mount_sees_the_others(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    refusal = Answer(403, {"errors": ["preflight capability check returned 403"]})
+    denied = Answer(403, {"errors": ["preflight capability check returned 403"]})
     mounts = {"secret/": {"type": "kv"}, "pki/": {"type": "pki"}}
-    with serving(refusal, Answer(200, {"data": {"secret": mounts}})) as stub:
+    with serving(denied, Answer(200, {"data": {"secret": mounts}})) as stub:
         assert "secret/" not in run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2]
         at_terminal(monkeypatch)
-        stub.answers.insert(0, refusal)
+        stub.answers.insert(0, denied)
         assert run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2].endswith("You can use: secret/\n")

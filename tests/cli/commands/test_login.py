@@ -21,15 +21,15 @@ AUTH: dict[str, Any] = {"auth": {"client_token": "hvs.t", "accessor": "a", "poli
 
 @pytest.fixture
 def typed(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """Questions asked at a terminal, each answered with ``typed-in``."""
-    questions: list[str] = []
+    """The prompts shown at the terminal. Each receives the input ``typed-in``."""
+    prompts: list[str] = []
 
-    def ask(question: str) -> str:
-        questions.append(question)
+    def ask(prompt: str) -> str:
+        prompts.append(prompt)
         return "typed-in"
 
     monkeypatch.setattr(terminal, "ask_hidden", ask)
-    return questions
+    return prompts
 
 
 @pytest.mark.parametrize(
@@ -49,9 +49,9 @@ def test_credentials_are_posted_without_a_token(
     (home / ".vault-token").write_text("hvs.old")
     with serving(Answer(200, AUTH)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("login", *argv, stdin="from stdin")
-    assert ran.code == 0
-    assert ran.out.startswith("Success! You are now authenticated.")
+        result = caveau("login", *argv, stdin="from stdin")
+    assert result.code == 0
+    assert result.out.startswith("Success! You are now authenticated.")
     assert (stub.asked[0].method, stub.asked[0].path, stub.asked[0].body) == ("PUT", f"/v1/{path}", body)
     assert "x-vault-token" not in stub.asked[0].headers
     assert (home / ".vault-token").read_text() == "hvs.t"
@@ -89,11 +89,11 @@ def test_ctrl_d_at_a_prompt_ends_the_login(monkeypatch: pytest.MonkeyPatch) -> N
 def test_a_token_is_looked_up_with_itself_and_kept(
     caveau: Runner, monkeypatch: pytest.MonkeyPatch, home: Path, typed: list[str]
 ) -> None:
-    known = {"data": {"accessor": "acc", "policies": ["a"], "identity_policies": ["b"], "ttl": 60, "meta": None}}
-    with serving(Answer(200, known)) as stub:
+    lookup = {"data": {"accessor": "acc", "policies": ["a"], "identity_policies": ["b"], "ttl": 60, "meta": None}}
+    with serving(Answer(200, lookup)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("login", "-wrap-ttl=1m", "-", stdin="hvs.mine\n")
-        assert 'policies             ["a" "b"]' in ran.out
+        result = caveau("login", "-wrap-ttl=1m", "-", stdin="hvs.mine\n")
+        assert 'policies             ["a" "b"]' in result.out
         assert stub.asked[0].headers["x-vault-token"] == "hvs.mine"
         assert "x-vault-wrap-ttl" not in stub.asked[0].headers
         assert (home / ".vault-token").read_text() == "hvs.mine"
@@ -105,8 +105,8 @@ def test_a_token_is_looked_up_with_itself_and_kept(
 def test_no_store_keeps_nothing(caveau: Runner, monkeypatch: pytest.MonkeyPatch, home: Path) -> None:
     with serving(Answer(200, AUTH)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("login", "-no-store", "-method=cert")
-    assert "not stored" in ran.out
+        result = caveau("login", "-no-store", "-method=cert")
+    assert "not stored" in result.out
     assert not (home / ".vault-token").exists()
 
 
@@ -115,10 +115,10 @@ def test_a_token_that_cannot_be_stored_is_shown(caveau: Runner, monkeypatch: pyt
     monkeypatch.setenv("HOME", str(home / "none"))
     with serving(Answer(200, AUTH)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("login", "-method=cert", "-field=token")
+        result = caveau("login", "-method=cert", "-field=token")
         silent = caveau("login", "-method=cert", "-no-print")
-    assert (ran.code, ran.out) == (2, "hvs.t")
-    assert "Error storing token: cannot write the token file" in ran.err
+    assert (result.code, result.out) == (2, "hvs.t")
+    assert "Error storing token: cannot write the token file" in result.err
     assert (silent.code, silent.out) == (2, "")
 
 
@@ -153,39 +153,39 @@ def test_a_second_factor_is_asked_for(
         assert caveau("login", "-method=cert", "-field=token").out == "hvs.t"
         assert stub.asked[1].path == "/v1/sys/mfa/validate"
         assert stub.asked[1].body == {"mfa_request_id": "req", "mfa_payload": {"m1": ["typed-in"]}}
-        ran = caveau("write", "-format=json", "auth/cert/login", "name=x")
-        assert '"client_token": "hvs.t"' in ran.out
+        result = caveau("write", "-format=json", "auth/cert/login", "name=x")
+        assert '"client_token": "hvs.t"' in result.out
         assert stub.asked[3].path == "/v1/sys/mfa/validate"
         assert typed == ["Passcode for the totp method m1: "] * 2
     monkeypatch.setattr(second_factor, "_at_terminal", lambda: False)
     with serving(Answer(200, needs)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         (home / ".vault-token").unlink()
-        ran = caveau("login", "-method=cert")
-    assert "mfa_request_id" in ran.out
-    assert "sys/mfa/validate" in ran.err
+        result = caveau("login", "-method=cert")
+    assert "mfa_request_id" in result.out
+    assert "sys/mfa/validate" in result.err
     assert not (home / ".vault-token").exists()
 
 
 def test_the_number_to_choose_in_okta_verify_is_shown(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    shown: SimpleQueue[str] = SimpleQueue()
-    asked = []
+    printed: SimpleQueue[str] = SimpleQueue()
+    paths = []
 
-    def answer(request: Any, body: bytes) -> object:
-        """The login is answered after the number was shown."""
-        if request.command == "GET":  # which can also arrive before the login
-            asked.append(request.path)
+    def handle(request: Any, body: bytes) -> object:
+        """Respond to the login only after the number has been printed."""
+        if request.command == "GET":  # may arrive before the login request
+            paths.append(request.path)
             return {"data": {"correct_answer": 42}}
-        assert 'tap the number "42"' in shown.get(timeout=30)
-        assert asked == [f"/v1/auth/corp/verify/{json.loads(body)['nonce']}"]
+        assert 'tap the number "42"' in printed.get(timeout=30)
+        assert paths == [f"/v1/auth/corp/verify/{json.loads(body)['nonce']}"]
         return AUTH
 
     monkeypatch.setattr(okta_login, "_PAUSE_SECONDS", 0.01)
-    monkeypatch.setattr(okta_login, "print", lambda text, **_: shown.put(text), raising=False)
-    with keepers.serving(answer) as address:
+    monkeypatch.setattr(okta_login, "print", lambda text, **_: printed.put(text), raising=False)
+    with keepers.serving(handle) as address:
         monkeypatch.setenv("VAULT_ADDR", f"http://{address}")
-        ran = caveau("login", "-method=okta", "-path=corp", "-token-only", "username=ann", "password=p")
-    assert ran.out == "hvs.t"
+        result = caveau("login", "-method=okta", "-path=corp", "-token-only", "username=ann", "password=p")
+    assert result.out == "hvs.t"
 
 
 def test_a_kubernetes_pod_shows_its_own_token(caveau: Runner, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

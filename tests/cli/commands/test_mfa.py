@@ -1,4 +1,4 @@
-"""``caveau mfa``, and logins with what it sets up, against a real server."""
+"""``caveau mfa``, and logins with the authenticators that it enrolls, against a real server."""
 
 from __future__ import annotations
 
@@ -37,30 +37,33 @@ def root(initialized, monkeypatch):
 
 @pytest.fixture
 def phone(monkeypatch):
-    """Answers prompts with a code of the key that was shown last, or with the next of the codes in this list."""
+    """A fake authenticator app that responds to prompts with a code for the most recently shown key.
+
+    Prompts for a recovery code are served from the returned list instead.
+    """
     apps, typed, show_key = [], [], second_factor.show_key
 
     def scan(key):
         apps.append(Totp(key["key"]))
         show_key(key)
 
-    def answer(question):
-        return typed.pop(0) if "recovery code" in question else apps[-1].code(apps[-1].counter(time.time()))
+    def respond(prompt):
+        return typed.pop(0) if "recovery code" in prompt else apps[-1].code(apps[-1].counter(time.time()))
 
     monkeypatch.setattr(second_factor, "show_key", scan)
-    monkeypatch.setattr(terminal, "ask_hidden", answer)
+    monkeypatch.setattr(terminal, "ask_hidden", respond)
     return typed
 
 
 def enrolled(caveau, root, name):
-    """Create a user, log in and turn on 2FA. Returns the arguments of the login, and the recovery codes."""
+    """Create a user, log in and enable 2FA. Return the login arguments and the recovery codes."""
     root.auth.userpass.create_or_update_user(name, password="p")
     login = "-method=userpass", f"username={name}", "password=p"
     assert caveau("login", *login).code == 0
     assert "is off. Turn it on with" in caveau("mfa", "status").out
-    ran = caveau("mfa", "enable", typed="")
-    assert f"Add the account {name} to" in ran.err
-    return login, re.findall(RECOVERY_CODE, ran.out)
+    result = caveau("mfa", "enable", typed="")
+    assert f"Add the account {name} to" in result.err
+    return login, re.findall(RECOVERY_CODE, result.out)
 
 
 def test_enable_replace_renew_and_disable(caveau, root, phone, monkeypatch):
@@ -92,9 +95,9 @@ def test_a_login_sets_up_a_required_authenticator(caveau, root, phone, monkeypat
     monkeypatch.setenv("VAULT_TOKEN", root.token)
     assert caveau("mfa", "require", "staff").code == 0
     login = "-token-only", "-method=userpass", "-path=staff", "username=cem", "password=p"
-    ran = caveau("login", *login, typed="")
-    assert ran.out.startswith("hvs.")
-    recovery_code = re.findall(RECOVERY_CODE, ran.err)[0]
+    result = caveau("login", *login, typed="")
+    assert result.out.startswith("hvs.")
+    recovery_code = re.findall(RECOVERY_CODE, result.err)[0]
     assert caveau("login", f"-mfa=authenticator:{recovery_code}", *login).out.startswith("hvs.")
     assert caveau("mfa", "require", "-off", "staff").code == 0
     assert root.read("identity/mfa/login-enforcement/two-factor-required") is None
@@ -106,8 +109,10 @@ def test_an_administrator_without_password_and_phone_recovers_with_a_key_share(
     """The steps of docs/mfa.md, "The only administrator is locked out"."""
     enrolled(caveau, root, "admin")
     attempt = json.loads(caveau("operator", "generate-root", "-init", "-format=json").out)
-    done = caveau("operator", "generate-root", f"-nonce={attempt['nonce']}", "-format=json", "-", stdin=initialized[1])
-    encoded = json.loads(done.out)["encoded_token"]
+    result = caveau(
+        "operator", "generate-root", f"-nonce={attempt['nonce']}", "-format=json", "-", stdin=initialized[1]
+    )
+    encoded = json.loads(result.out)["encoded_token"]
     token = caveau("operator", "generate-root", f"-decode={encoded}", f"-otp={attempt['otp']}").out.strip()
     with monkeypatch.context() as as_root:
         as_root.setenv("VAULT_TOKEN", token)

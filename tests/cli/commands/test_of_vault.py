@@ -1,4 +1,4 @@
-"""Commands that only a Vault server answers. The requests and answers are those of Vault 2.0.1."""
+"""Commands that only a Vault server supports. The requests and responses are those of Vault 2.0.1."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ def test_the_request_is_the_same(
     caveau: Runner, vault: Stub, command: str, method: str, path: str, body: dict[str, Any] | None
 ) -> None:
     caveau(*command.split())
-    (asked,) = vault.asked
-    assert (asked.method, asked.path, asked.body) == (method, path, body)
+    (request,) = vault.asked
+    assert (request.method, request.path, request.body) == (method, path, body)
 
 
 def test_an_answer_without_data_has_no_field(caveau: Runner, vault: Stub) -> None:
@@ -83,11 +83,11 @@ def test_clients_are_shown_by_namespace(caveau: Runner, vault: Stub) -> None:
         "start_time": "2026-10-01T00:00:00Z", "end_time": "2026-11-30T23:59:59Z",
     }  # fmt: skip
     vault.answers = [Answer(200, {"data": data, "warnings": ["incomplete"]})]
-    ran = caveau("operator", "usage")
-    assert [line.split() for line in ran.out.splitlines()[-2:]] == [
+    result = caveau("operator", "usage")
+    assert [line.split() for line in result.out.splitlines()[-2:]] == [
         ["[root]", "3", "2", "0", "0", "5"], ["Total", "3", "2", "0", "0", "5"],
     ]  # fmt: skip
-    assert "incomplete" in ran.err
+    assert "incomplete" in result.err
     assert json.loads(caveau("operator", "usage", "-format=json").out)["data"] == data
     vault.answers = [Answer(204)]
     assert caveau("operator", "usage").code == 2
@@ -99,7 +99,7 @@ def test_clients_are_shown_by_namespace(caveau: Runner, vault: Stub) -> None:
      "plugin runtime info -type=x rt", "plugin reload -type=x -plugin=a", "plugin reload -type=secret -mounts=a"],
 )  # fmt: skip
 def test_mistakes_are_found_before_a_request(caveau: Runner, vault: Stub, command: str) -> None:
-    ran = caveau(*command.split())
-    assert ran.code in (1, 2)
-    assert ran.err
+    result = caveau(*command.split())
+    assert result.code in (1, 2)
+    assert result.err
     assert not vault.asked

@@ -1,4 +1,4 @@
-"""The life of a server's keys, run by ``caveau`` and by ``bao`` on a fresh real server each."""
+"""The lifecycle of a server's keys, run by ``caveau`` and by ``bao``, each on a fresh real server."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from ..test_peer import normal
 
 @pytest.fixture(params=["caveau", "bao"])
 def runner(request: pytest.FixtureRequest) -> Runner:
-    found: Runner = request.getfixturevalue(request.param)
-    return found
+    selected: Runner = request.getfixturevalue(request.param)
+    return selected
 
 
 @pytest.fixture
@@ -31,13 +31,13 @@ def fresh(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 def _life(run: Runner, monkeypatch: pytest.MonkeyPatch) -> Iterator[Ran]:
-    """Every step's outcome; keys and nonces of earlier steps go into later ones."""
+    """Run each step of the key lifecycle and yield its result. Later steps use the keys and nonces of earlier ones."""
     yield run("status")
     yield run("operator", "init", "-status")
     yield run("operator", "init", "-n=1", "-t=2")
-    made = run("operator", "init", "-key-shares=3", "-key-threshold=2", "-format=json")
-    yield made
-    init = json.loads(made.out)
+    initialized = run("operator", "init", "-key-shares=3", "-key-threshold=2", "-format=json")
+    yield initialized
+    init = json.loads(initialized.out)
     keys = init["unseal_keys_b64"]
     yield run("operator", "init", "-status", "-format=json")
     yield run("status")
@@ -55,19 +55,19 @@ def _life(run: Runner, monkeypatch: pytest.MonkeyPatch) -> Iterator[Ran]:
     yield run("operator", "rekey", "-status")
     yield run("operator", "rekey", keys[0])
     yield run("operator", "rekey", f"-nonce={nonce}", keys[0])
-    done = run("operator", "rekey", f"-nonce={nonce}", "-format=json", keys[1])
-    yield done
-    keys = json.loads(done.out)["keys_base64"]
+    rekeyed = run("operator", "rekey", f"-nonce={nonce}", "-format=json", keys[1])
+    yield rekeyed
+    keys = json.loads(rekeyed.out)["keys_base64"]
     yield run("operator", "rotate-keys", "-init", "-key-shares=1", "-key-threshold=1", "-format=json")
     yield run("operator", "rotate-keys", "-cancel")
-    begun = run("operator", "generate-root", "-init", "-format=json")
-    yield begun
-    attempt = json.loads(begun.out)
+    root_started = run("operator", "generate-root", "-init", "-format=json")
+    yield root_started
+    attempt = json.loads(root_started.out)
     yield run("operator", "generate-root", "-status")
     yield run("operator", "generate-root", keys[0])
-    given = run("operator", "generate-root", f"-nonce={attempt['nonce']}", "-format=json", keys[0])
-    yield given
-    encoded = json.loads(given.out)["encoded_token"]
+    root_completed = run("operator", "generate-root", f"-nonce={attempt['nonce']}", "-format=json", keys[0])
+    yield root_completed
+    encoded = json.loads(root_completed.out)["encoded_token"]
     root = run("operator", "generate-root", f"-decode={encoded}", f"-otp={attempt['otp']}")
     yield root
     monkeypatch.setenv("VAULT_TOKEN", root.out)
@@ -78,35 +78,36 @@ def _life(run: Runner, monkeypatch: pytest.MonkeyPatch) -> Iterator[Ran]:
     yield run("status", "-field=sealed")
 
 
-def _blank(ran: Ran) -> Ran:
-    text = normal(ran.out)
+def _blank(result: Ran) -> Ran:
+    """Replace the random values in a result with placeholders, and drop its standard error."""
+    text = normal(result.out)
     text = re.sub(r'"[A-Za-z0-9+/=]{40,}"|"[0-9a-f]{64,}"', '"KEY"', text)
     text = re.sub(r'"[A-Za-z0-9+/_-]{24,40}"', '"OTP"', text)
-    text = re.sub(r'("encoded_root_token": )"\w*"', r"\1OLD", text)  # only Vault's endpoint answers the old name
+    text = re.sub(r'("encoded_root_token": )"\w*"', r"\1OLD", text)  # only Vault's endpoint returns the old field name
     text = re.sub(r"cluster-\w+", "cluster", text)
     text = re.sub(r"localhost:\d+|127\.0\.0\.1:\d+", "HOST", text)
     text = re.sub(r'"encryptions": \d+', '"encryptions": N', text)
-    return Ran(ran.code, re.sub(r"^[bs]\..*", "TOKEN", text), "")
+    return Ran(result.code, re.sub(r"^[bs]\..*", "TOKEN", text), "")
 
 
 @pytest.mark.slow
 @pytest.mark.peer
 def test_the_life_of_the_keys_is_the_same(caveau: Runner, bao: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    lives = []
+    runs = []
     for runner in (caveau, bao):
         monkeypatch.delenv("VAULT_TOKEN", raising=False)
         with bao_server_sealed() as server:
             monkeypatch.setenv("VAULT_ADDR", server.address)
-            lives.append([_blank(ran) for ran in _life(runner, monkeypatch)])
-    ours, theirs = lives
-    for step, (mine, other) in enumerate(zip(ours, theirs, strict=True)):
-        assert mine == other, f"step {step}"
+            runs.append([_blank(result) for result in _life(runner, monkeypatch)])
+    ours, theirs = runs
+    for step, (actual, expected) in enumerate(zip(ours, theirs, strict=True)):
+        assert actual == expected, f"step {step}"
 
 
 @pytest.mark.peer
 @pytest.mark.usefixtures("fresh")
 def test_scripts_find_the_keys_in_the_text(runner: Runner) -> None:
-    """The lines that set-up scripts cut out of the text."""
+    """Setup scripts extract these lines from the text output."""
     out = runner("operator", "init", "-key-shares=2", "-key-threshold=2").out
     keys = re.findall(r"^Unseal Key \d+: (\S+)$", out, re.MULTILINE)
     assert len(keys) == 2
@@ -120,23 +121,29 @@ def test_scripts_find_the_keys_in_the_text(runner: Runner) -> None:
 
 
 def test_shares_are_asked_for_and_never_shown(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    questions: list[str] = []
-    monkeypatch.setattr(terminal, "ask_hidden", lambda question: questions.append(question) or "hidden-share")
+    prompts: list[str] = []
+    monkeypatch.setattr(terminal, "ask_hidden", lambda prompt: prompts.append(prompt) or "hidden-share")
     status = {"sealed": True, "t": 3, "n": 5, "progress": 1, "type": "shamir", "initialized": True, "version": "1"}
     with serving(Answer(200, status)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("operator", "unseal")
+        result = caveau("operator", "unseal")
         assert stub.asked[0].body == {"key": "hidden-share", "reset": False, "migrate": False}
-        assert questions == ["Unseal Key (will be hidden): "]
-        assert "hidden-share" not in ran.out + ran.err
+        assert prompts == ["Unseal Key (will be hidden): "]
+        assert "hidden-share" not in result.out + result.err
         assert caveau("operator", "unseal", "-", stdin="piped\n").code == 0
         assert stub.asked[1].body["key"] == "piped"
     progress = {"nonce": "n-1", "started": True, "t": 1, "n": 1, "progress": 0, "required": 1}
-    done = {"nonce": "n-1", "complete": True, "keys_base64": ["bmV3"], "backup": False, "verification_required": False}
-    with serving(Answer(200, progress), Answer(200, done)) as stub:
+    completed = {
+        "nonce": "n-1",
+        "complete": True,
+        "keys_base64": ["bmV3"],
+        "backup": False,
+        "verification_required": False,
+    }
+    with serving(Answer(200, progress), Answer(200, completed)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("operator", "rekey")
-        assert ran.out.startswith("Rekey operation nonce: n-1\n\nKey 1: bmV3\n\nOperation nonce: n-1\n")
+        result = caveau("operator", "rekey")
+        assert result.out.startswith("Rekey operation nonce: n-1\n\nKey 1: bmV3\n\nOperation nonce: n-1\n")
         assert stub.asked[1].body == {"key": "hidden-share", "nonce": "n-1"}
 
 
@@ -145,20 +152,25 @@ def test_a_share_on_the_command_line_needs_the_nonce(caveau: Runner, monkeypatch
     with serving(Answer(200, progress)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         for command in ("rekey", "rotate-keys", "generate-root"):
-            ran = caveau("operator", command, "share")
-            assert (ran.code, ran.err) == (1, "Missing nonce value: specify it via the -nonce flag\n")
-        assert {asked.method for asked in stub.asked} == {"GET"}
+            result = caveau("operator", command, "share")
+            assert (result.code, result.err) == (1, "Missing nonce value: specify it via the -nonce flag\n")
+        assert {request.method for request in stub.asked} == {"GET"}
 
 
 def test_an_auto_unsealing_server_gets_recovery_shares(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    made: dict[str, Any] = {"keys": [], "keys_base64": [], "recovery_keys": ["aa"], "recovery_keys_base64": ["qg=="],
-                            "root_token": "hvs.r"}  # fmt: skip
-    with serving(Answer(200, {"recovery_seal": True}), Answer(200, made)) as stub:
+    response: dict[str, Any] = {
+        "keys": [],
+        "keys_base64": [],
+        "recovery_keys": ["aa"],
+        "recovery_keys_base64": ["qg=="],
+        "root_token": "hvs.r",
+    }
+    with serving(Answer(200, {"recovery_seal": True}), Answer(200, response)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("operator", "init")
+        result = caveau("operator", "init")
         body = stub.asked[1].body
     assert (body["secret_shares"], body["recovery_shares"], body["recovery_threshold"]) == (0, 5, 3)
-    assert "Recovery Key 1: qg==\n\nInitial Root Token: hvs.r\n\nSuccess! Vault is initialized" in ran.out
+    assert "Recovery Key 1: qg==\n\nInitial Root Token: hvs.r\n\nSuccess! Vault is initialized" in result.out
 
 
 def test_root_generation_falls_back_where_the_open_endpoint_is_off(
@@ -167,9 +179,9 @@ def test_root_generation_falls_back_where_the_open_endpoint_is_off(
     status = {"nonce": "", "started": False, "progress": 0, "required": 3, "complete": False, "otp_length": 28}
     with serving(Answer(405, {"errors": ["unsupported operation"]}), Answer(200, status)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("operator", "generate-root", "-generate-otp")
-        assert re.fullmatch("[0-9A-Za-z]{28}", ran.out)
-        assert [asked.path for asked in stub.asked] == [
+        result = caveau("operator", "generate-root", "-generate-otp")
+        assert re.fullmatch("[0-9A-Za-z]{28}", result.out)
+        assert [request.path for request in stub.asked] == [
             "/v1/sys/generate-root/attempt", "/v1/sys/generate-root-token/attempt"
         ]  # fmt: skip
 
@@ -185,10 +197,10 @@ def test_pgp_keys_come_from_files(caveau: Runner, monkeypatch: pytest.MonkeyPatc
     progress = {"nonce": "n", "started": True, "pgp_fingerprints": ["ff"], "backup": True}
     with serving(Answer(200, progress)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("operator", "rekey", "-init", "-backup", f"-pgp-keys={files}")
+        result = caveau("operator", "rekey", "-init", "-backup", f"-pgp-keys={files}")
         assert stub.asked[0].body["pgp_keys"] == ["mQFrZXk="] * 4
-        assert "PGP Fingerprints         [ff]" in ran.out
-        assert ran.err == ""
+        assert "PGP Fingerprints         [ff]" in result.out
+        assert result.err == ""
         assert caveau("operator", "rekey", "-init", "-pgp-keys=keybase:ann").code == 1
         assert "open /none" in caveau("operator", "init", "-pgp-keys=/none").err
         assert "/dev/null is empty" in caveau("operator", "init", "-pgp-keys=/dev/null").err
@@ -204,23 +216,23 @@ def test_pgp_keys_come_from_files(caveau: Runner, monkeypatch: pytest.MonkeyPatc
     ],
 )
 def test_an_empty_pgp_key_is_not_none(caveau: Runner, monkeypatch: pytest.MonkeyPatch, command: str, flag: str) -> None:
-    """From a shell variable that is not set: the keys would be shown in clear text."""
+    """If an unset shell variable counted as no PGP key, the keys would be printed in plaintext."""
     with serving(Answer(200, {"recovery_seal": False})) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        ran = caveau("operator", *command.split(), f"-{flag}=")
-    assert (ran.code, ran.out, ran.err) == (1, "", f'invalid value "" for flag -{flag}: empty path\n')
-    assert all(asked.method == "GET" for asked in stub.asked)
+        result = caveau("operator", *command.split(), f"-{flag}=")
+    assert (result.code, result.out, result.err) == (1, "", f'invalid value "" for flag -{flag}: empty path\n')
+    assert all(request.method == "GET" for request in stub.asked)
 
 
-@pytest.mark.parametrize(("storage", "is_one"), [("raft", "true"), ("sqlite", "false")])
+@pytest.mark.parametrize(("storage", "ha_enabled"), [("raft", "true"), ("sqlite", "false")])
 def test_a_sealed_node_of_a_cluster_says_so(
-    caveau: Runner, monkeypatch: pytest.MonkeyPatch, storage: str, is_one: str
+    caveau: Runner, monkeypatch: pytest.MonkeyPatch, storage: str, ha_enabled: str
 ) -> None:
     seal = {"type": "shamir", "initialized": True, "sealed": True, "version": "1", "storage_type": storage}
     with serving(Answer(200, seal)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         lines = caveau("status").out.splitlines()
-    assert lines[-1].split() == ["HA", "Enabled", is_one]
+    assert lines[-1].split() == ["HA", "Enabled", ha_enabled]
 
 
 @pytest.mark.parametrize("recovery", [False, True])
@@ -240,23 +252,23 @@ def test_status_of_a_cluster(caveau: Runner, monkeypatch: pytest.MonkeyPatch, re
 
 def test_new_keys_are_not_lost_when_the_disk_is_full(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     status = {"started": True, "nonce": "n", "n": 1, "t": 1}
-    done = {"complete": True, "keys_base64": ["new-key"], "nonce": "n"}
-    with serving(Answer(200, status), Answer(200, done)) as stub, open("/dev/full", "w") as full:
+    completed = {"complete": True, "keys_base64": ["new-key"], "nonce": "n"}
+    with serving(Answer(200, status), Answer(200, completed)) as stub, open("/dev/full", "w") as full:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         monkeypatch.setattr(sys, "stdout", full)
-        ran = caveau("operator", "rekey", "-nonce=n", "old-key")
+        result = caveau("operator", "rekey", "-nonce=n", "old-key")
         monkeypatch.undo()
-    assert ran.code == 1
-    assert "Key 1: new-key" in ran.err
+    assert result.code == 1
+    assert "Key 1: new-key" in result.err
 
 
 @pytest.mark.parametrize("line", ["create -key-shares=1 -key-threshold=1 red", "create -format=json red", "lock red"])
 def test_keys_of_a_namespace_are_not_lost_either(caveau: Runner, monkeypatch: pytest.MonkeyPatch, line: str) -> None:
-    made = {"request_id": "r", "data": {"path": "red/", "key_shares": ["new-key"], "unlock_key": "new-key"}}
-    with serving(Answer(200, made)) as stub, open("/dev/full", "w") as full:
+    response = {"request_id": "r", "data": {"path": "red/", "key_shares": ["new-key"], "unlock_key": "new-key"}}
+    with serving(Answer(200, response)) as stub, open("/dev/full", "w") as full:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         monkeypatch.setattr(sys, "stdout", full)
-        ran = caveau("namespace", *line.split())
+        result = caveau("namespace", *line.split())
         monkeypatch.undo()
-    assert ran.code == 1
-    assert "new-key" in ran.err
+    assert result.code == 1
+    assert "new-key" in result.err

@@ -1,4 +1,4 @@
-"""``operator adopt``: keys, output and exit codes. What it takes over: ``tests/server/adoption``."""
+"""``operator adopt``: keys, output and exit codes. The migrated data is tested in ``tests/server/adoption``."""
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ def test_keys_from_a_file(caveau, command, old, tmp_path):
     dry = caveau(*flags, f"-keys-file={keys}", "-dry-run", "-format=json", snapshot)
     assert dry.code == 0
     assert list(json.loads(dry.out)["kept_for_later"]) == ["strange/"]
-    ran = caveau(*flags, f"-keys-file={keys}", snapshot)
-    assert (ran.code, ran.err) == (0, "")
-    assert "strange/" in ran.out
-    assert "Success!" in ran.out
+    result = caveau(*flags, f"-keys-file={keys}", snapshot)
+    assert (result.code, result.err) == (0, "")
+    assert "strange/" in result.out
+    assert "Success!" in result.out
     again = caveau(*flags, f"-keys-file={keys}", snapshot)
     assert again.code == 1
     assert "not empty" in again.err
@@ -52,12 +52,12 @@ def test_keys_from_standard_input(caveau, command, old):
 def test_a_mistyped_key_is_asked_for_again(caveau, command, old, monkeypatch):
     (flags, snapshot), right, wrong = command, old.keys.splitlines(), OldData({}).keys.splitlines()
     typed = iter([right[0][:9], right[0], right[0], wrong[1], *right[:2]])
-    monkeypatch.setattr(terminal, "ask_hidden", lambda question: next(typed))
-    ran = caveau(*flags, snapshot, typed="")
-    assert ran.code == 0
-    told = " ".join(ran.err.split())
+    monkeypatch.setattr(terminal, "ask_hidden", lambda prompt: next(typed))
+    result = caveau(*flags, snapshot, typed="")
+    assert result.code == 0
+    message = " ".join(result.err.split())
     for problem in ("an unseal key is not complete", "You have entered this key already", "One of these keys is wrong"):
-        assert problem in told
+        assert problem in message
     assert next(typed, None) is None
 
 
@@ -69,32 +69,36 @@ def test_nothing_remains_when_the_terminal_is_closed(caveau, command, monkeypatc
     monkeypatch.setattr(tempfile, "tempdir", None)
     before = signal.signal(signal.SIGHUP, lambda *_: None)
 
-    def close(question):
+    def close(prompt):
         assert list(copies.iterdir())
         signal.raise_signal(signal.SIGHUP)
         raise AssertionError("the command goes on")
 
     monkeypatch.setattr(terminal, "ask_hidden", close)
     try:
-        ran = caveau(*command[0], command[1], typed="")
+        result = caveau(*command[0], command[1], typed="")
     finally:
         signal.signal(signal.SIGHUP, before)
-    assert ran.code == 1
-    assert "Nothing was taken over: the command was interrupted." in ran.err
+    assert result.code == 1
+    assert "Nothing was taken over: the command was interrupted." in result.err
     assert not list(copies.iterdir())
 
 
 def test_the_report(caveau, command, old, tmp_path):
-    """It ends with what was read and written, and says how old the data is and which keys open the new server."""
+    """The report ends with the counts read and written, the age of the data, and the keys that unseal the new
+    server.
+    """
     flags, snapshot = command
     seal = f'seal "static" {{\n  current_key = "{"00" * 32}"\n  current_key_id = "1"\n}}\n'
     (tmp_path / "seal.hcl").write_text(seal)
-    ran = caveau(*flags, f"-config={tmp_path}/seal.hcl", snapshot, stdin=old.keys)
-    assert ["secrets", "engines", "2", "1"] in map(str.split, ran.out.splitlines())  # one is kept for later
-    assert ["empty/", "empty"] in map(str.split, ran.out.splitlines())
-    told = " ".join(ran.out.split())
-    assert "last written on 2025-06-15 at 15:06:40 UTC. If the old server was used after that, this is an old" in told
-    assert "opens by itself, with seal static. The unseal keys of the old one are its recovery keys." in told
+    result = caveau(*flags, f"-config={tmp_path}/seal.hcl", snapshot, stdin=old.keys)
+    assert ["secrets", "engines", "2", "1"] in map(str.split, result.out.splitlines())  # one is kept for later
+    assert ["empty/", "empty"] in map(str.split, result.out.splitlines())
+    message = " ".join(result.out.split())
+    assert (
+        "last written on 2025-06-15 at 15:06:40 UTC. If the old server was used after that, this is an old" in message
+    )
+    assert "opens by itself, with seal static. The unseal keys of the old one are its recovery keys." in message
 
 
 def test_mistakes(caveau, command, old, tmp_path):
@@ -105,7 +109,7 @@ def test_mistakes(caveau, command, old, tmp_path):
         ("/nowhere", old.keys, "/nowhere cannot be read: No such file"),
         (str(tmp_path), old.keys, "has neither vault.db nor core"),
     ):
-        ran = caveau(*flags, source, stdin=keys)
-        assert ran.code == 1
-        assert message in " ".join(ran.err.split())
-        assert "Nothing was taken over" in ran.err
+        result = caveau(*flags, source, stdin=keys)
+        assert result.code == 1
+        assert message in " ".join(result.err.split())
+        assert "Nothing was taken over" in result.err

@@ -1,4 +1,6 @@
-"""``operator copy`` from a real OpenBao. ``docs/moving.md`` runs it with everything that servers can have."""
+"""``operator copy`` from a real OpenBao. ``docs/moving.md`` runs it with every kind of object that a server can
+have.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ NAMESPACES = count()
 
 @pytest.fixture(scope="module")
 def raw(tmp_path_factory):
-    """The configuration of a server that shows its storage."""
+    """A ``-config`` flag that enables the raw storage endpoint."""
     file = tmp_path_factory.mktemp("config") / "raw.hcl"
     file.write_text("raw_storage_endpoint = true\n")
     return f"-config={file}"
@@ -41,7 +43,9 @@ def new_server(raw):
 def servers(server, new_server, monkeypatch):
     """The old and the new server, in an empty namespace."""
     name = f"copied-{next(NAMESPACES)}"
-    clients = [Client(Settings(parse_address(each.address), token=each.token)) for each in (server, new_server)]
+    clients = [
+        Client(Settings(parse_address(instance.address), token=instance.token)) for instance in (server, new_server)
+    ]
     for client in clients:
         client.write(f"sys/namespaces/{name}", {})
     for variable, value in (("ADDR", new_server.address), ("TOKEN", new_server.token), ("FROM_TOKEN", server.token),
@@ -82,18 +86,20 @@ SECRETS = {
 
 
 def hidden(client, folder):
-    """How many entries of a server's storage have the password."""
-    found = 0
+    """Count the raw storage entries below ``folder`` that contain the password "hidden"."""
+    total = 0
     for name in opened(client.list(folder)).get("keys") or ():
         path = f"{folder}/{name.rstrip('/')}"
-        found += hidden(client, path) if name.endswith("/") else "hidden" in str(data(client, path).get("value"))
-    return found
+        total += hidden(client, path) if name.endswith("/") else "hidden" in str(data(client, path).get("value"))
+    return total
 
 
 @pytest.mark.slow
 def test_keys_and_passwords_of_another_caveau_are_copied(caveau, new_server, raw, monkeypatch):
     with caveau_server(raw) as old_server:
-        old, new = (Client(Settings(parse_address(each.address), token="root")) for each in (old_server, new_server))
+        old, new = (
+            Client(Settings(parse_address(instance.address), token="root")) for instance in (old_server, new_server)
+        )
         for path, settings in SECRETS.items():
             table, engine = path.split("/")[:2] if path.startswith("auth/") else ("mounts", path.partition("/")[0])
             old.write(f"sys/{table}/{engine}", {"type": engine})
@@ -129,7 +135,7 @@ def test_versions_of_secrets_are_copied_once(copy, servers):
     assert data(new, "kv/data/a/b")["data"] == {"n": 2}
     versions = data(new, "kv/metadata/a/b")["versions"]
     assert versions["1"]["destroyed"]
-    assert versions["2"]["deletion_time"] == ""  # the hour would begin again
+    assert versions["2"]["deletion_time"] == ""  # otherwise the one-hour timer would restart
     assert data(new, "kv/config")["delete_version_after"] == "1h0m0s"
     assert copy("kv").out == "Success! Everything is copied.\n"
     old.write("kv/data/a/b", {"data": {"n": 3}})
@@ -145,12 +151,12 @@ def test_a_secret_costs_the_new_server_a_single_request(copy, servers, monkeypat
         old.write(f"kv/data/{name}", {"data": {"n": 1}})
     sent, request = [], Client.request
 
-    def noted(client, method, path, **options):
+    def record_request(client, method, path, **options):
         if client.settings.address == new.settings.address and "kv/" in path and not options.get("query"):
             sent.append((method, path))
         return request(client, method, path, **options)
 
-    monkeypatch.setattr(Client, "request", noted)
+    monkeypatch.setattr(Client, "request", record_request)
     assert copy("kv").code == 0
     assert {"/data/a", "/data/folder/b"} == {path[path.index("/data/") :] for _, path in sent if "/data/" in path}
     assert len([path for _, path in sent if not path.endswith(("kv/config", "kv/tune"))]) == 2
@@ -158,20 +164,20 @@ def test_a_secret_costs_the_new_server_a_single_request(copy, servers, monkeypat
 
 
 def test_connections_are_used_for_many_secrets(copy, servers, monkeypatch):
-    """Each would cost the new server a TLS handshake."""
+    """Each new connection would cost the new server a TLS handshake."""
     old, _ = servers
     old.write("sys/mounts/kv", {"type": "kv", "options": {"version": "1"}})
     for number in range(50):
         old.write(f"kv/{number}", {"n": number})
-    made, connect = [], HTTPConnection.connect
+    ports, connect = [], HTTPConnection.connect
 
-    def noted(connection):
-        made.append(connection.port)
+    def record_connection(connection):
+        ports.append(connection.port)
         connect(connection)
 
-    monkeypatch.setattr(HTTPConnection, "connect", noted)
+    monkeypatch.setattr(HTTPConnection, "connect", record_connection)
     assert "/kv: 50 written\n" in copy("kv").out
-    assert len(made) < 40
+    assert len(ports) < 40
 
 
 def test_settings_of_secrets_are_copied(copy, servers):
@@ -182,9 +188,9 @@ def test_settings_of_secrets_are_copied(copy, servers):
     old.write("kv/metadata/x", settings)
     old.write("kv/data/x", {"data": {"n": 1}})
     assert copy("kv").code == 0
-    found = data(new, "kv/metadata/x")
-    assert {name: found[name] for name in settings} == settings
-    assert found["versions"]["1"]["deletion_time"] == ""  # the two hours would begin again
+    metadata = data(new, "kv/metadata/x")
+    assert {name: metadata[name] for name in settings} == settings
+    assert metadata["versions"]["1"]["deletion_time"] == ""  # otherwise the two-hour timer would restart
     assert data(new, "kv/metadata/empty")["current_version"] == 0
     assert copy("kv").out == "Success! Everything is copied.\n"
     old.write("kv/metadata/x", {"max_versions": 4})
@@ -214,9 +220,9 @@ def test_a_key_that_was_rotated_is_copied_again(copy, servers):
     old.write("transit/keys/k")
     assert copy("transit").code == 0
     old.write("transit/keys/k/rotate")
-    sealed = opened(old.write("transit/encrypt/k", {"plaintext": "aGk="}))
+    encrypted = opened(old.write("transit/encrypt/k", {"plaintext": "aGk="}))
     assert copy("transit").code == 0
-    assert opened(new.write("transit/decrypt/k", sealed)) == {"plaintext": "aGk="}
+    assert opened(new.write("transit/decrypt/k", encrypted)) == {"plaintext": "aGk="}
     assert not data(new, "transit/keys/k")["exportable"]
 
 
@@ -232,8 +238,8 @@ def test_limits_of_authorities_are_copied(copy, servers):
     old.write("pki/config/acme", {"enabled": True, "allowed_roles": "web", "default_directory_policy": "role:web"})
     old.write("ssh/roles/otp", {"key_type": "otp", "default_user": "ann", "cidr_list": "0.0.0.0/0"})
     old.write("ssh/config/zeroaddress", {"roles": "otp"})
-    done = copy()
-    assert (done.code, done.err) == (0, "")
+    result = copy()
+    assert (result.code, result.err) == (0, "")
     assert data(new, "pki/issuer/two")["revoked"]
     assert not data(new, "pki/issuer/one").get("revoked")
     assert data(new, "pki/config/acme")["allowed_roles"] == ["web"]
@@ -246,16 +252,16 @@ def test_what_the_new_server_refuses_is_named(copy, servers):
     new.write("sys/mounts/a", {"type": "kv"})
     old.write("sys/mounts/old", {"type": "kv"})
     old.write("old/a", {"b": "c"})
-    done = copy()
-    assert done.code == 2
-    assert done.err.startswith("\nNot copied:\n")
-    assert "/a/b: path is already in use at a/\n" in done.err
+    result = copy()
+    assert result.code == 2
+    assert result.err.startswith("\nNot copied:\n")
+    assert "/a/b: path is already in use at a/\n" in result.err
     assert data(new, "old/a") == {"b": "c"}
     assert copy("nothing").err == "Error copying: the old server has no mount at nothing\n"
 
 
 def test_what_is_left_to_do_is_named_after_an_interruption(copy, servers, monkeypatch):
-    """The next run does not know that the application was told nothing."""
+    """The next run could not tell that the application still needs its new client ID."""
 
     async def gone(*_):
         raise Refused("the server has gone", 0)
@@ -263,10 +269,10 @@ def test_what_is_left_to_do_is_named_after_an_interruption(copy, servers, monkey
     old, _ = servers
     old.write("identity/oidc/client/app", {"redirect_uris": ["https://a.example"]})
     monkeypatch.setattr("caveau.cli.copying.everything.copy_remaining", gone)
-    done = copy()
-    assert done.code == 2
-    assert "identity/oidc/client/app: the new server has given it another client_id" in done.err
-    assert done.err.endswith("Error copying: the server has gone\n")
+    result = copy()
+    assert result.code == 2
+    assert "identity/oidc/client/app: the new server has given it another client_id" in result.err
+    assert result.err.endswith("Error copying: the server has gone\n")
 
 
 def test_a_missing_permission_is_named(copy, servers, monkeypatch):
@@ -276,8 +282,8 @@ def test_a_missing_permission_is_named(copy, servers, monkeypatch):
     old.write("kv/b", {"n": 1})
     everything = 'path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }'
     old.write("sys/policies/acl/part", {"policy": f'{everything} path "kv/b" {{ capabilities = ["deny"] }}'})
-    made = old.write("auth/token/create", {"policies": ["part"]})
-    monkeypatch.setenv("VAULT_FROM_TOKEN", made["auth"]["client_token"])
+    response = old.write("auth/token/create", {"policies": ["part"]})
+    monkeypatch.setenv("VAULT_FROM_TOKEN", response["auth"]["client_token"])
     assert "/kv/b: permission denied\n" in copy("kv").err
 
 
@@ -286,7 +292,7 @@ def test_settings_of_the_whole_server_are_copied_and_the_rest_is_named(caveau, m
     (tmp_path / "audit.hcl").write_text("unsafe_allow_api_audit_creation = true\n")
     with bao_server(f"-config={tmp_path}/audit.hcl") as old_server, caveau_server() as new_server:
         both = (old_server, new_server)
-        old, new = (Client(Settings(parse_address(each.address), token=each.token)) for each in both)
+        old, new = (Client(Settings(parse_address(instance.address), token=instance.token)) for instance in both)
         for path, kind in (("mounts/transit", "transit"), ("auth/cert", "cert"), ("auth/userpass", "userpass")):
             old.write(f"sys/{path}", {"type": kind})
         written = {
@@ -308,15 +314,15 @@ def test_settings_of_the_whole_server_are_copied_and_the_rest_is_named(caveau, m
         variables = {"ADDR": new_server.address, "TOKEN": new_server.token, "FROM_TOKEN": old_server.token}
         for name, value in variables.items():
             monkeypatch.setenv(f"VAULT_{name}", value)
-        left = ["auth/cert/crls/revoked", "sys/audit"]
-        for named in (sorted([*left, "identity/oidc/client/app"]), left):
-            ran = caveau("operator", "copy", f"-from={old_server.address}")
-            assert [line.partition(":")[0].strip() for line in ran.err.splitlines()[2:]] == named
-            assert ran.code == 2
-        assert ran.out == ""  # the second time, nothing has changed
+        not_copied = ["auth/cert/crls/revoked", "sys/audit"]
+        for expected_paths in (sorted([*not_copied, "identity/oidc/client/app"]), not_copied):
+            result = caveau("operator", "copy", f"-from={old_server.address}")
+            assert [line.partition(":")[0].strip() for line in result.err.splitlines()[2:]] == expected_paths
+            assert result.code == 2
+        assert result.out == ""  # the second time, nothing has changed
         for path, settings in written.items():
-            shown = data(new, path)
-            assert {name: shown[name] for name in settings} == settings
+            actual = data(new, path)
+            assert {name: actual[name] for name in settings} == settings
         assert data(new, "sys/config/ui/headers/X-Own")["value"] == "a"
         assert data(new, "sys/config/auditing/request-headers")["headers"]["x-own"] == {"hmac": True}
         assert data(new, "sys/mounts/auth/userpass/tune")["user_lockout_counter_reset_duration"] == 240
@@ -325,12 +331,12 @@ def test_settings_of_the_whole_server_are_copied_and_the_rest_is_named(caveau, m
 def revocation_list() -> str:
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "ca")])
-    made = x509.CertificateRevocationListBuilder().issuer_name(name).last_update(now).next_update(now + timedelta(1))
-    return made.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()
+    builder = x509.CertificateRevocationListBuilder().issuer_name(name).last_update(now).next_update(now + timedelta(1))
+    return builder.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()
 
 
 def test_roles_of_directories_are_copied_with_their_folders(new_server, ldap, monkeypatch):
-    """From one namespace to another, because no OpenBao has this engine any more."""
+    """This copies between two namespaces, because OpenBao no longer includes this engine."""
     root = Client(Settings(parse_address(new_server.address), token=new_server.token))
     old, new = (root.with_(namespace=f"{name}/") for name in ("directory-old", "directory-new"))
     for client in (old, new):
@@ -390,5 +396,5 @@ def test_ids_are_replaced_wherever_they_are():
     ],
 )  # fmt: skip
 def test_wrong_usage(caveau, arguments, message):
-    done = caveau("operator", "copy", *arguments, stdin="token\n")
-    assert (done.code, done.err) == (1, f"{message}\n")
+    result = caveau("operator", "copy", *arguments, stdin="token\n")
+    assert (result.code, result.err) == (1, f"{message}\n")

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-CERTAIN = ("-skip=listener", "-skip=storage")  # no warnings of missing TLS, and of a disk that is slow at the moment
+CERTAIN = ("-skip=listener", "-skip=storage")  # avoids warnings about missing TLS and a temporarily slow disk
 
 
 @pytest.fixture
@@ -21,19 +21,19 @@ def config(tmp_path):
 
 
 def test_warnings(caveau, config):
-    ran = caveau("operator", "diagnose", f"-config={config}")
-    assert ran.code == 2
-    lines = ran.out.splitlines()
+    result = caveau("operator", "diagnose", f"-config={config}")
+    assert result.code == 2
+    lines = result.out.splitlines()
     assert lines[0].startswith("Caveau v")
     assert lines[2:5] == ["Results:", "[ warning ] Vault Diagnose", "  [ success ] Check Operating System"]
     assert "  [ warning ] Start Listeners" in lines
 
 
 def test_json(caveau, config):
-    ran = caveau("operator", "diagnose", f"-config={config}", *CERTAIN, "-format=json")
-    found = json.loads(ran.out)
-    assert (ran.code, found["name"], found["status"]) == (0, "Vault Diagnose", "ok")
-    assert {"time", "name", "status", "Advice"} <= found["children"][0].keys()
+    result = caveau("operator", "diagnose", f"-config={config}", *CERTAIN, "-format=json")
+    report = json.loads(result.out)
+    assert (result.code, report["name"], report["status"]) == (0, "Vault Diagnose", "ok")
+    assert {"time", "name", "status", "Advice"} <= report["children"][0].keys()
 
 
 def test_failures(caveau, config, tmp_path):
@@ -45,9 +45,9 @@ def test_failures(caveau, config, tmp_path):
 
 
 def test_unknown_checks_to_skip_are_ignored_with_a_warning(caveau, config):
-    ran = caveau("operator", "diagnose", f"-config={config}", "-skip=everything")
-    assert "-skip: everything ignored; use listener, storage, autounseal\n" in ran.err
-    assert "Parse Configuration" in ran.out
+    result = caveau("operator", "diagnose", f"-config={config}", "-skip=everything")
+    assert "-skip: everything ignored; use listener, storage, autounseal\n" in result.err
+    assert "Parse Configuration" in result.out
 
 
 def test_the_configuration_may_come_from_the_environment(caveau, config, monkeypatch):
@@ -57,32 +57,32 @@ def test_the_configuration_may_come_from_the_environment(caveau, config, monkeyp
 
 def test_validate_config_looks_at_nothing_but_the_file(caveau, config):
     config.write_text(config.read_text().replace("/data", "/nowhere"))
-    ran = caveau("operator", "validate-config", f"-config={config}")
-    assert (ran.code, ran.out.splitlines()[1:]) == (0, ["[ success ] Validate Config"])
+    result = caveau("operator", "validate-config", f"-config={config}")
+    assert (result.code, result.out.splitlines()[1:]) == (0, ["[ success ] Validate Config"])
     config.write_text(config.read_text() + "nonsense = 1\n")
-    ran = caveau("operator", "validate-config", f"-config={config}")
-    assert ran.code == 0
-    assert "[ warning ] Check Directive" in ran.out
-    assert 'unknown directive "nonsense"' in ran.out
+    result = caveau("operator", "validate-config", f"-config={config}")
+    assert result.code == 0
+    assert "[ warning ] Check Directive" in result.out
+    assert 'unknown directive "nonsense"' in result.out
     config.write_text(config.read_text() + "ui = 'yes'\n")
-    ran = caveau("operator", "validate-config", f"-config={config}")
-    assert ran.code == 1
-    assert "[ failure ] Check Configuration Syntax" in ran.out
+    result = caveau("operator", "validate-config", f"-config={config}")
+    assert result.code == 1
+    assert "[ failure ] Check Configuration Syntax" in result.out
     config.write_text('storage "consul" {}\nlistener "tcp" {\n tls_disable = true\n}\n')
-    ran = caveau("operator", "validate-config", f"-config={config}")
-    assert ran.code == 1
-    assert 'storage "consul" is not installed' in ran.out
+    result = caveau("operator", "validate-config", f"-config={config}")
+    assert result.code == 1
+    assert 'storage "consul" is not installed' in result.out
 
 
 def test_validate_config_warns_of_addresses_that_this_machine_does_not_have(caveau, config):
     config.write_text(config.read_text().replace("127.0.0.1:8200", "{{ GetInterfaceIP `none0` }}:8200"))
-    ran = caveau("operator", "validate-config", f"-config={config}")
-    assert ran.code == 0
-    assert "[ warning ] Check Addresses: " in ran.out
+    result = caveau("operator", "validate-config", f"-config={config}")
+    assert result.code == 0
+    assert "[ warning ] Check Addresses: " in result.out
 
 
 @pytest.mark.parametrize(
-    ("top", "listener", "shown"),
+    ("top", "listener", "expected"),
     [
         ("", "", "can start or cancel generate-root and rekey without a token"),
         ('enable_unauthenticated_access = ["rekey"]', "", "can start or cancel rekey without a token"),
@@ -90,10 +90,10 @@ def test_validate_config_warns_of_addresses_that_this_machine_does_not_have(cave
         ("enable_unauthenticated_access = []", "", "generate-root and rekey require a token"),
     ],
 )
-def test_operations_without_a_token_are_named_but_do_not_fail_scripts(caveau, config, top, listener, shown):
+def test_operations_without_a_token_are_named_but_do_not_fail_scripts(caveau, config, top, listener, expected):
     config.write_text(config.read_text().replace("tls_disable", f"{listener}\n tls_disable") + top)
-    ran = caveau("operator", "diagnose", f"-config={config}", *CERTAIN)
-    (line,) = (line for line in ran.out.splitlines() if "Check Unauthenticated Access" in line)
-    assert shown in line
-    assert ("[ warning ]" in line) is ("without a token" in shown)
-    assert ran.code == 0
+    result = caveau("operator", "diagnose", f"-config={config}", *CERTAIN)
+    (line,) = (line for line in result.out.splitlines() if "Check Unauthenticated Access" in line)
+    assert expected in line
+    assert ("[ warning ]" in line) is ("without a token" in expected)
+    assert result.code == 0

@@ -1,4 +1,6 @@
-"""``operator migrate``: output and exit codes. What it copies: ``tests/server/process/test_migration.py``."""
+"""``operator migrate``: output and exit codes. The copied data is tested in
+``tests/server/process/test_migration.py``.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +28,9 @@ def test_copies(caveau, plan, tmp_path):
     with closing(sqlite3.connect(tmp_path / "old.db")) as old:
         old.execute("INSERT INTO kv VALUES ('namespaces/root/sys/policy/app', x'00')")
         old.commit()
-    done = caveau("operator", "migrate", f"-config={plan}").out
-    assert done.splitlines()[2].split() == ["policies", "1"]
-    assert done.endswith("\nSuccess! All of the keys have been migrated.\n")
+    output = caveau("operator", "migrate", f"-config={plan}").out
+    assert output.splitlines()[2].split() == ["policies", "1"]
+    assert output.endswith("\nSuccess! All of the keys have been migrated.\n")
     again = caveau("operator", "migrate", f"-config={plan}")
     assert (again.code, again.err) == (2, "Error migrating: the destination is not empty: use an empty store\n")
     reset = caveau("operator", "migrate", f"-config={plan}", "-reset")
@@ -45,6 +47,6 @@ def test_copies(caveau, plan, tmp_path):
     ],
 )
 def test_mistakes(caveau, arguments, code, message):
-    ran = caveau("operator", "migrate", *arguments)
-    assert ran.code == code
-    assert message in ran.err
+    result = caveau("operator", "migrate", *arguments)
+    assert result.code == code
+    assert message in result.err

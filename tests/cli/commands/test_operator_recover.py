@@ -1,4 +1,4 @@
-"""``operator raft recover``: the survivor that has most goes on, and no other."""
+"""``operator raft recover``: only the surviving node with the newest log may continue."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MEMBERS = [Server(name, f"127.0.0.1:{port}") for name, port in (("a", 8201), ("b
 
 
 async def grow(path: Path, node: str, entries: int) -> None:
-    """A node's directory with so many entries more."""
+    """Append ``entries`` entries to the Raft log in the node's directory."""
     engine = Driver(node, path)
     await engine.open()
     for number in range(entries):
@@ -24,7 +24,7 @@ async def grow(path: Path, node: str, entries: int) -> None:
 
 @pytest.fixture
 def survivors(tmp_path: Path) -> tuple[Path, Path]:
-    """Of three nodes, with the log of the second longer than that of the first."""
+    """The directories of two surviving nodes of three. The second has the longer log."""
 
     async def make() -> None:
         for node, entries in (("a", 3), ("b", 5)):
@@ -41,41 +41,41 @@ def survivors(tmp_path: Path) -> tuple[Path, Path]:
 
 def test_the_most_recent_survivor_continues_alone(caveau, survivors):
     behind, ahead = survivors
-    ran = caveau("operator", "raft", "recover", "-cluster-addr=127.0.0.1:9", str(ahead), str(behind), stdin="yes\n")
-    assert ran.code == 0, ran.err
-    assert "a at 127.0.0.1:8201" in ran.out
-    assert "Success! b is now a cluster of one node" in ran.out
-    assert "1 of 3 voters cannot be compared" in ran.err
+    result = caveau("operator", "raft", "recover", "-cluster-addr=127.0.0.1:9", str(ahead), str(behind), stdin="yes\n")
+    assert result.code == 0, result.err
+    assert "a at 127.0.0.1:8201" in result.out
+    assert "Success! b is now a cluster of one node" in result.out
+    assert "1 of 3 voters cannot be compared" in result.err
     assert inspect(ahead).configuration.servers == (Server("b", "127.0.0.1:9"),)
     asyncio.run(grow(ahead, "b", 1))
 
 
 def test_a_newer_log_is_not_lost(caveau, survivors):
     behind, ahead = survivors
-    ran = caveau("operator", "raft", "recover", "-yes", str(behind), str(ahead))
-    assert ran.code == 1
-    assert f"Refused: {ahead} has a newer log" in ran.err
+    result = caveau("operator", "raft", "recover", "-yes", str(behind), str(ahead))
+    assert result.code == 1
+    assert f"Refused: {ahead} has a newer log" in result.err
     assert len(inspect(behind).configuration.servers) == 3
 
 
 def test_nothing_without_a_yes(caveau, survivors):
     behind, _ = survivors
-    ran = caveau("operator", "raft", "recover", str(behind), stdin="\n")
-    assert (ran.code, ran.err.splitlines()[-1]) == (1, "Nothing was changed.")
+    result = caveau("operator", "raft", "recover", str(behind), stdin="\n")
+    assert (result.code, result.err.splitlines()[-1]) == (1, "Nothing was changed.")
     assert len(inspect(behind).configuration.servers) == 3
 
 
 def test_whose_directory_it_is(caveau, survivors):
     behind, _ = survivors
     (behind / "node-id").unlink()
-    ran = caveau("operator", "raft", "recover", "-yes", str(behind))
-    assert ran.code == 1
-    assert "-node-id must be one of the members of the cluster: a, b, c" in ran.err
+    result = caveau("operator", "raft", "recover", "-yes", str(behind))
+    assert result.code == 1
+    assert "-node-id must be one of the members of the cluster: a, b, c" in result.err
     assert caveau("operator", "raft", "recover", "-yes", "-node-id=x", str(behind)).code == 1
     assert caveau("operator", "raft", "recover", "-yes", "-node-id=a", str(behind)).code == 0
     assert [server.id for server in inspect(behind).configuration.servers] == ["a"]
 
 
 def test_a_directory_without_a_node_is_refused(caveau, tmp_path):
-    ran = caveau("operator", "raft", "recover", "-yes", str(tmp_path / "none"))
-    assert (ran.code, "there is no node's directory" in ran.err) == (1, True)
+    result = caveau("operator", "raft", "recover", "-yes", str(tmp_path / "none"))
+    assert (result.code, "there is no node's directory" in result.err) == (1, True)

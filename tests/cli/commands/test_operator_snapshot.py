@@ -1,4 +1,4 @@
-"""``operator raft snapshot``: files that a server has written, looked into without it, and sent to and fro."""
+"""``operator raft snapshot``: inspecting snapshot files offline, and saving and restoring them through a server."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ class Files(NamedTuple):
 
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
-    folder = tmp_path_factory.mktemp("snapshots")
-    found = Files(folder / "older.snap", folder / "newer.snap", folder / "keys")
+    directory = tmp_path_factory.mktemp("snapshots")
+    paths = Files(directory / "older.snap", directory / "newer.snap", directory / "keys")
 
     async def make() -> None:
-        async with on_disk("sqlite", folder / "data") as server:
+        async with on_disk("sqlite", directory / "data") as server:
             await server.call("update", "sys/mounts/plain", {"type": "kv"})
             await server.call("update", "sys/namespaces/team")
             await server.call("update", "team/sys/mounts/kv", {"type": "kv"})
@@ -54,33 +54,33 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
             keys = server.keys
 
         def write() -> None:
-            found.older.write_bytes(older)
-            found.newer.write_bytes(newer)
-            found.keys.write_text("\n".join(keys) + "\n")
+            paths.older.write_bytes(older)
+            paths.newer.write_bytes(newer)
+            paths.keys.write_text("\n".join(keys) + "\n")
 
         await asyncio.to_thread(write)
 
     asyncio.run(make())
-    return found
+    return paths
 
 
 def test_inspect(caveau, files):
-    ran = caveau("operator", "raft", "snapshot", "inspect", "-format=json", str(files.older))
-    assert ran.code == 0, ran.err
-    found = json.loads(ran.out)
-    assert (found["version"], found["storage"], found["index"]) == (3, "inmem", 0)
-    assert found["entries"] == sum(each["entries"] for each in found["areas"].values())
-    assert not any(name.startswith("plain") for name in found["areas"])
-    assert any(name.startswith("namespaces/root/logical/") for name in found["areas"])
+    result = caveau("operator", "raft", "snapshot", "inspect", "-format=json", str(files.older))
+    assert result.code == 0, result.err
+    report = json.loads(result.out)
+    assert (report["version"], report["storage"], report["index"]) == (3, "inmem", 0)
+    assert report["entries"] == sum(area["entries"] for area in report["areas"].values())
+    assert not any(name.startswith("plain") for name in report["areas"])
+    assert any(name.startswith("namespaces/root/logical/") for name in report["areas"])
 
 
 def test_inspect_only_some_areas_or_none(caveau, files):
     inspect = ("operator", "raft", "snapshot", "inspect", "-format=json")
     areas = json.loads(caveau(*inspect, str(files.older)).out)["areas"]
-    found = json.loads(caveau(*inspect, "-filter=namespaces/root/logical/", str(files.older)).out)
-    assert 0 < len(found["areas"]) < len(areas)
-    assert all(name.startswith("namespaces/root/logical/") for name in found["areas"])
-    assert found["entries"] == sum(each["entries"] for each in found["areas"].values())
+    report = json.loads(caveau(*inspect, "-filter=namespaces/root/logical/", str(files.older)).out)
+    assert 0 < len(report["areas"]) < len(areas)
+    assert all(name.startswith("namespaces/root/logical/") for name in report["areas"])
+    assert report["entries"] == sum(area["entries"] for area in report["areas"].values())
     by_key = json.loads(caveau(*inspect, "-depth=0", "-filter=core/", str(files.older)).out)["areas"]
     assert by_key["core/keyring"]["entries"] == 1
     assert json.loads(caveau(*inspect, "-depth=1", str(files.older)).out)["areas"].keys() == {"core", "namespaces"}
@@ -91,21 +91,21 @@ def test_inspect_only_some_areas_or_none(caveau, files):
 
 def test_a_snapshot_from_a_pipe(files):
     command = [sys.executable, "-m", "caveau", "operator", "raft", "snapshot", "inspect", "-format=json", "-"]
-    done = subprocess.run(command, input=files.newer.read_bytes(), capture_output=True, check=True)
-    assert json.loads(done.stdout)["version"] == 3
+    result = subprocess.run(command, input=files.newer.read_bytes(), capture_output=True, check=True)
+    assert json.loads(result.stdout)["version"] == 3
 
 
 def test_inspect_with_keys(caveau, files):
-    ran = caveau(
+    result = caveau(
         "operator", "raft", "snapshot", "inspect", f"-keys-file={files.keys}", "-format=json", str(files.older)
     )
-    areas = json.loads(ran.out)["areas"]
+    areas = json.loads(result.out)["areas"]
     assert areas["plain/"]["entries"] == 2
     assert areas["team/kv/"]["entries"] == 1
     assert areas["kv-v2/"]["entries"] >= 2
-    ran = caveau("operator", "raft", "snapshot", "inspect", "-keys-file=-", str(files.older), stdin="AAAA\n")
-    assert (ran.code, ran.out) == (1, "")
-    assert "key is shorter" in ran.err
+    result = caveau("operator", "raft", "snapshot", "inspect", "-keys-file=-", str(files.older), stdin="AAAA\n")
+    assert (result.code, result.out) == (1, "")
+    assert "key is shorter" in result.err
 
 
 def test_inspect_for_people(caveau, files):
@@ -120,22 +120,22 @@ def test_other_files_are_refused(caveau, tmp_path, content):
     file = tmp_path / "a.snap"
     if content is not None:
         file.write_bytes(content)
-    ran = caveau("operator", "raft", "snapshot", "inspect", str(file))
-    assert (ran.code, ran.out) == (1, "")
-    assert str(file) in ran.err
-    assert ("no snapshot" if content is not None else "No such file") in ran.err
+    result = caveau("operator", "raft", "snapshot", "inspect", str(file))
+    assert (result.code, result.out) == (1, "")
+    assert str(file) in result.err
+    assert ("no snapshot" if content is not None else "No such file") in result.err
 
 
 def test_diff(caveau, files):
     arguments = ("operator", "raft", "snapshot", "diff", f"-keys-file={files.keys}")
-    found = json.loads(caveau(*arguments, "-format=json", str(files.older), str(files.newer)).out)
-    assert found["plain/"] == {"added": 0, "removed": 1, "changed": 0}
-    assert found["kv-v2/"]["changed"] >= 1
-    assert "team/kv/" not in found
+    report = json.loads(caveau(*arguments, "-format=json", str(files.older), str(files.newer)).out)
+    assert report["plain/"] == {"added": 0, "removed": 1, "changed": 0}
+    assert report["kv-v2/"]["changed"] >= 1
+    assert "team/kv/" not in report
     backwards = json.loads(caveau(*arguments, "-format=json", str(files.newer), str(files.older)).out)
     assert backwards["plain/"] == {"added": 1, "removed": 0, "changed": 0}
-    ran = caveau(*arguments, str(files.older), str(files.older))
-    assert ran.out == "The snapshots hold the same entries.\n"
+    result = caveau(*arguments, str(files.older), str(files.older))
+    assert result.out == "The snapshots hold the same entries.\n"
 
 
 @pytest.mark.parametrize(
@@ -149,19 +149,19 @@ def test_diff(caveau, files):
     ],
 )
 def test_a_single_secret_can_be_read_from_a_snapshot(caveau, files, path, field, value):
-    """The newest version that there was, although a later snapshot has another."""
-    ran = caveau(
+    """The result is the newest version in that snapshot, even though a later snapshot has a newer one."""
+    result = caveau(
         "operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}", f"-field={field}", str(files.older), path
     )
-    assert (ran.code, ran.out) == (0, value), ran.err
+    assert (result.code, result.out) == (0, value), result.err
 
 
 def test_a_secret_of_a_namespace_can_be_read_from_a_snapshot(caveau, files):
-    ran = caveau(
+    result = caveau(
         "operator", "raft", "snapshot", "recover", "-namespace=team", f"-keys-file={files.keys}", "-format=json",
         str(files.older), "kv/app",
     )  # fmt: skip
-    assert json.loads(ran.out)["data"] == {"of": "team"}
+    assert json.loads(result.out)["data"] == {"of": "team"}
 
 
 @pytest.mark.parametrize(
@@ -169,15 +169,15 @@ def test_a_secret_of_a_namespace_can_be_read_from_a_snapshot(caveau, files):
     [("plain/none", ""), ("nowhere/x", "nothing was mounted at nowhere/x"), ("cubbyhole/x", "cubbyhole")],
 )
 def test_no_such_secret(caveau, files, path, message):
-    ran = caveau("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}", str(files.older), path)
-    assert ran.code == 1
-    assert message in ran.err
+    result = caveau("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}", str(files.older), path)
+    assert result.code == 1
+    assert message in result.err
 
 
 def test_keys_are_asked_for(caveau, files):
-    ran = caveau("operator", "raft", "snapshot", "recover", str(files.older), "plain/a/b")
-    assert ran.code == 1
-    assert "-keys-file" in ran.err
+    result = caveau("operator", "raft", "snapshot", "recover", str(files.older), "plain/a/b")
+    assert result.code == 1
+    assert "-keys-file" in result.err
 
 
 def test_a_snapshot_of_a_server_with_auto_unseal_needs_its_configuration(caveau, files, tmp_path):
@@ -196,39 +196,39 @@ def test_a_snapshot_of_a_server_with_auto_unseal_needs_its_configuration(caveau,
 
     snapshot.write_bytes(asyncio.run(make()))
     for flags in ((), (f"-keys-file={files.keys}",)):
-        ran = caveau("operator", "raft", "snapshot", "recover", *flags, str(snapshot), "kv-v2/app")
-        assert (ran.code, "add -config with its configuration" in ran.err) == (1, True)
+        result = caveau("operator", "raft", "snapshot", "recover", *flags, str(snapshot), "kv-v2/app")
+        assert (result.code, "add -config with its configuration" in result.err) == (1, True)
     flags = (f"-config={configuration}", "-field=value")
     assert caveau("operator", "raft", "snapshot", "recover", *flags, str(snapshot), "kv-v2/app").out == "before"
 
 
 @pytest.mark.parametrize(
-    ("path", "where", "body"),
+    ("path", "api_path", "body"),
     [
         ("plain/a/b", "/v1/plain/a/b", {"user": "me", "number": 1.5}),
         ("kv-v2/app", "/v1/kv-v2/data/app", {"data": {"value": "before"}}),
     ],
 )
-def test_a_secret_from_a_snapshot_can_be_written_to_the_server(caveau, files, path, where, body):
+def test_a_secret_from_a_snapshot_can_be_written_to_the_server(caveau, files, path, api_path, body):
     with serving(Answer(204)) as stub:
-        ran = caveau(
+        result = caveau(
             "operator", "raft", "snapshot", "recover", "-write", f"-address={stub.address}",
             f"-keys-file={files.keys}", str(files.older), path,
         )  # fmt: skip
-    assert (ran.code, ran.err) == (0, "")
-    assert ran.out == f"Success! Data of the snapshot written to: {where.removeprefix('/v1/')}\n"
-    (asked,) = stub.asked
-    assert (asked.method, asked.path, asked.body) == ("PUT", where, body)
+    assert (result.code, result.err) == (0, "")
+    assert result.out == f"Success! Data of the snapshot written to: {api_path.removeprefix('/v1/')}\n"
+    (request,) = stub.asked
+    assert (request.method, request.path, request.body) == ("PUT", api_path, body)
 
 
 def test_a_secret_that_requires_its_present_version_can_be_written_back(caveau, files):
     present = {"data": {"data": {"value": "now"}, "metadata": {"version": 7}}}
     with serving(Answer(400, {"errors": ["check-and-set"]}), Answer(200, present), Answer(204)) as stub:
-        ran = caveau(
+        result = caveau(
             "operator", "raft", "snapshot", "recover", "-write", f"-address={stub.address}",
             f"-keys-file={files.keys}", str(files.older), "kv-v2/app",
         )  # fmt: skip
-    assert (ran.code, ran.err) == (0, "")
+    assert (result.code, result.err) == (0, "")
     assert stub.asked[-1].body == {"data": {"value": "before"}, "options": {"cas": 7}}
 
 
@@ -245,9 +245,9 @@ def test_a_folder(caveau, files, folder, names):
     command = ("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}")
     assert json.loads(caveau(*command, "-format=json", str(files.older), folder).out) == names
     with serving(*[Answer(204)] * len(names)) as stub:
-        ran = caveau(*command, "-write", f"-address={stub.address}", str(files.older), folder)
-    assert (ran.code, ran.err) == (0, "")
-    assert [asked.path for asked in stub.asked] == [f"/v1/{name}" for name in names]
+        result = caveau(*command, "-write", f"-address={stub.address}", str(files.older), folder)
+    assert (result.code, result.err) == (0, "")
+    assert [request.path for request in stub.asked] == [f"/v1/{name}" for name in names]
 
 
 @pytest.mark.slow
@@ -257,16 +257,16 @@ def test_to_and_fro(caveau, files, tmp_path, monkeypatch):
     with caveau_server_sealed() as server:
         monkeypatch.setenv("VAULT_ADDR", server.address)
         new = caveau("operator", "raft", "snapshot", "restore", str(files.older))
-        assert new.err.endswith("Add -force to restore the snapshot there.\n")  # and does not advise to initialize it
+        assert new.err.endswith("Add -force to restore the snapshot there.\n")  # and does not suggest initializing it
         client = hvac.Client(url=server.address)
-        made = client.sys.initialize(1, 1)
-        client.sys.submit_unseal_keys(made["keys"])
-        monkeypatch.setenv("VAULT_TOKEN", made["root_token"])
+        init = client.sys.initialize(1, 1)
+        client.sys.submit_unseal_keys(init["keys"])
+        monkeypatch.setenv("VAULT_TOKEN", init["root_token"])
         assert caveau("secrets", "enable", "kv").code == 0
         assert caveau("kv", "put", "kv/app", "v=before").code == 0
         assert caveau("operator", "raft", "snapshot", "save", str(file)) == (0, "", "")
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
-        assert [each.name for each in file.parent.iterdir()] == ["a.snap"]
+        assert [path.name for path in file.parent.iterdir()] == ["a.snap"]
         assert caveau("kv", "put", "kv/app", "v=after").code == 0
         reading, writing = os.pipe()
         os.write(writing, file.read_bytes())
@@ -278,9 +278,9 @@ def test_to_and_fro(caveau, files, tmp_path, monkeypatch):
         assert (forced.code, forced.out) == (0, "")
         assert "has the unseal keys from the time of the snapshot" in " ".join(forced.err.split())
         (tmp_path / "bad.snap").write_bytes(file.read_bytes()[:-100])
-        ran = caveau("operator", "raft", "snapshot", "restore", str(tmp_path / "bad.snap"))
-        assert ran.code == 2
-        assert "it is no snapshot, or is cut off" in ran.err
+        result = caveau("operator", "raft", "snapshot", "restore", str(tmp_path / "bad.snap"))
+        assert result.code == 2
+        assert "it is no snapshot, or is cut off" in result.err
         client.adapter.close()
 
 
@@ -288,26 +288,26 @@ def test_an_incomplete_download_does_not_replace_the_file(caveau, tmp_path):
     file = tmp_path / "a.snap"
     file.write_bytes(b"the one before")
     with serving(Answer(200, {"not": "a snapshot"})) as stub:
-        ran = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(file))
-    assert ran.code == 1
-    assert "no snapshot" in ran.err
+        result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(file))
+    assert result.code == 1
+    assert "no snapshot" in result.err
     assert file.read_bytes() == b"the one before"
 
 
 def test_a_snapshot_goes_where_a_link_leads(caveau, files, tmp_path):
-    """Standard output is a link too."""
+    """``/dev/stdout`` is a symlink too."""
     (tmp_path / "out").symlink_to(tmp_path / "a.snap")
     with serving(Answer(200, files.newer.read_bytes())) as stub:
-        ran = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(tmp_path / "out"))
-    assert ran == (0, "", "")
+        result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(tmp_path / "out"))
+    assert result == (0, "", "")
     assert (tmp_path / "out").is_symlink()
     assert (tmp_path / "a.snap").read_bytes() == files.newer.read_bytes()
 
 
 def test_a_missing_folder_is_not_reported_as_a_network_error(caveau, tmp_path):
     with serving(Answer(200, b"")) as stub:
-        ran = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", f"{tmp_path}/none/a.snap")
-    assert ran == (1, "", f"{tmp_path}/none/a.snap: No such file or directory\n")
+        result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", f"{tmp_path}/none/a.snap")
+    assert result == (1, "", f"{tmp_path}/none/a.snap: No such file or directory\n")
     assert not stub.asked
 
 
@@ -317,32 +317,34 @@ def test_a_missing_folder_is_not_reported_as_a_network_error(caveau, tmp_path):
      ("plain/nothing/", "there were no secrets below plain/nothing/"), ("none/x", "nothing was mounted at none/x")],
 )  # fmt: skip
 def test_recover_says_why_there_is_nothing(caveau, files, path, problem):
-    ran = caveau("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}", str(files.older), path)
-    assert (ran.code, ran.out) == (1, "")
-    assert problem in ran.err
+    result = caveau("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}", str(files.older), path)
+    assert (result.code, result.out) == (1, "")
+    assert problem in result.err
 
 
 def test_a_snapshot_of_vault_is_saved_and_shown(caveau, files, tmp_path):
-    """It has the same structure, but other metadata, and no order of the checksums."""
+    """It has the same structure, but different metadata, and its checksums are unordered."""
     with tarfile.open(files.older) as archive:
         state = archive.extractfile("state.bin").read()
     meta = json.dumps({"Version": 1, "ID": "bolt-snapshot", "Index": 5, "Term": 3, "Size": len(state)}).encode()
-    found = {"meta.json": meta, "state.bin": state}
-    sums = [f"{hashlib.sha256(content).hexdigest()}  {name}\n" for name, content in found.items()]
-    found |= {"SHA256SUMS": "".join(reversed(sums)).encode(), "SHA256SUMS.sealed": b"sealed"}
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w:gz") as archive:
-        for name, content in found.items():
+    contents = {"meta.json": meta, "state.bin": state}
+    sums = [f"{hashlib.sha256(content).hexdigest()}  {name}\n" for name, content in contents.items()]
+    contents |= {"SHA256SUMS": "".join(reversed(sums)).encode(), "SHA256SUMS.sealed": b"sealed"}
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w:gz") as archive:
+        for name, content in contents.items():
             member = tarfile.TarInfo(name)
             member.size = len(content)
             archive.addfile(member, io.BytesIO(content))
-    with serving(Answer(200, made.getvalue())) as stub:
-        ran = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(tmp_path / "vault.snap"))
-    assert ran == (0, "", "")
-    found = json.loads(
+    with serving(Answer(200, buffer.getvalue())) as stub:
+        result = caveau(
+            "operator", "raft", "snapshot", "save", f"-address={stub.address}", str(tmp_path / "vault.snap")
+        )
+    assert result == (0, "", "")
+    contents = json.loads(
         caveau("operator", "raft", "snapshot", "inspect", "-format=json", str(tmp_path / "vault.snap")).out
     )
-    assert (found["index"], found["term"], found["state_size"]) == (5, 3, len(state))
-    assert found["areas"]["core/keyring"]["entries"] == 1
-    ran = caveau("operator", "raft", "snapshot", "diff", str(tmp_path / "vault.snap"), str(files.older))
-    assert (ran.code, "operator adopt" in ran.err) == (1, True)
+    assert (contents["index"], contents["term"], contents["state_size"]) == (5, 3, len(state))
+    assert contents["areas"]["core/keyring"]["entries"] == 1
+    result = caveau("operator", "raft", "snapshot", "diff", str(tmp_path / "vault.snap"), str(files.older))
+    assert (result.code, "operator adopt" in result.err) == (1, True)

@@ -1,4 +1,4 @@
-"""``caveau pki`` beside ``bao pki``, on the same mounts of a real server."""
+"""``caveau pki`` compared with ``bao pki``, on the same mounts of a real server."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ def mounts(server: Server) -> hvac.Client:
         client.sys.enable_secrets_engine("pki", path=mount, config={"max_lease_ttl": "87600h"})
     write("above/root/generate/internal", common_name="Above", ttl="80000h", issuer_name="top", key_type="ec")
     write("below/root/generate/internal", common_name="Other", ttl="300h", issuer_name="other", key_type="ec")
-    made = write("below/intermediate/generate/internal", common_name="Web", key_type="ec")
-    signed = write("above/root/sign-intermediate", csr=made["csr"], common_name="Web", ttl="9000h")
+    request = write("below/intermediate/generate/internal", common_name="Web", key_type="ec")
+    signed = write("above/root/sign-intermediate", csr=request["csr"], common_name="Web", ttl="9000h")
     imported = write("below/intermediate/set-signed", certificate="\n".join(signed["ca_chain"]))
     for id_ in imported["imported_issuers"]:
-        found = client.read(f"below/issuer/{id_}")["data"]
-        write(f"below/issuer/{id_}", issuer_name="web" if found["key_id"] else "copy")
+        issuer = client.read(f"below/issuer/{id_}")["data"]
+        write(f"below/issuer/{id_}", issuer_name="web" if issuer["key_id"] else "copy")
     write(
         "above/roles/loose", allow_localhost=True, allow_glob_domains=True, allowed_domains="*.example", key_type="ec"
     )
@@ -45,9 +45,9 @@ def mounts(server: Server) -> hvac.Client:
 
 
 def both(caveau: Runner, bao: Runner, *argv: str) -> tuple[object, object]:
-    """Exit code and JSON of each."""
-    found = [run("pki", argv[0], "-format=json", *argv[1:]) for run in (caveau, bao)]
-    return tuple((ran.code, json.loads(ran.out)) for ran in found)  # type: ignore[return-value]
+    """Run a ``pki`` subcommand with both CLIs, and return the exit code and parsed JSON of each."""
+    results = [run("pki", argv[0], "-format=json", *argv[1:]) for run in (caveau, bao)]
+    return tuple((result.code, json.loads(result.out)) for result in results)  # type: ignore[return-value]
 
 
 @pytest.mark.usefixtures("at_server", "mounts")
@@ -73,13 +73,13 @@ class TestBesideBao:
 
     @pytest.mark.parametrize("mount", ["above", "/below/"])
     def test_health_check(self, caveau: Runner, bao: Runner, mount: str) -> None:
-        """The words are ours; what is found is the same."""
+        """The messages differ, but the findings must be the same."""
         (code, ours), (theirs_code, theirs) = both(caveau, bao, "health-check", mount)
         assert code == theirs_code == 4
-        for found in (ours, theirs):
-            for findings in found.values():
-                assert all(each.pop("message") for each in findings)
-                findings.sort(key=lambda each: each["endpoint"])
+        for report in (ours, theirs):
+            for findings in report.values():
+                assert all(finding.pop("message") for finding in findings)
+                findings.sort(key=lambda finding: finding["endpoint"])
         assert ours == theirs
 
     def test_what_the_token_may_not_see(
@@ -87,37 +87,39 @@ class TestBesideBao:
     ) -> None:
         token = mounts.auth.token.create(policies=["default"])["auth"]["client_token"]
         monkeypatch.setenv("VAULT_TOKEN", token)
-        ran = caveau("pki", "health-check", "-format=json", "above")
-        assert ran.code == 6
-        found = json.loads(ran.out)
-        assert found["ca_validity_period"][0]["status"] == "ok"  # which is for everybody
-        assert found["too_many_certs"][0]["status"] == "insufficient_permissions"
+        result = caveau("pki", "health-check", "-format=json", "above")
+        assert result.code == 6
+        report = json.loads(result.out)
+        assert report["ca_validity_period"][0]["status"] == "ok"  # this endpoint is unauthenticated
+        assert report["too_many_certs"][0]["status"] == "insufficient_permissions"
         assert caveau("pki", "health-check", "-return-indicator=critical", "above").code == 6
 
     def test_settings_of_checks(self, caveau: Runner, tmp_path) -> None:
         file = tmp_path / "checks.json"
         arguments = ("pki", "health-check", "-default-disabled", f"-health-config={file}", "above")
         file.write_text('{"too_many_certs": {"enabled": true, "count_warning": 1}}')
-        ran = caveau(*arguments)
-        assert (ran.code, ran.out.splitlines()[:2]) == (3, ["too_many_certs", "--------------"])
+        result = caveau(*arguments)
+        assert (result.code, result.out.splitlines()[:2]) == (3, ["too_many_certs", "--------------"])
         for wrong in ("{", "[]", '{"x": {}}', '{"too_many_certs": {"x": 1}}'):
             file.write_text(wrong)
             assert caveau(*arguments).code == 1
 
     def test_a_new_intermediate(self, caveau: Runner, bao: Runner) -> None:
-        """As the original makes it, and one like it."""
+        """``issue`` creates the same certificate as ``bao`` does, and ``reissue`` creates an equivalent one."""
         options = ("common_name=New", "ou=a,b", "alt_names=n.example", "ttl=100h", "key_type=ec", "max_path_length=1")
-        shown = []
+        issuers = []
         for run, name in ((caveau, "by-caveau"), (bao, "by-bao")):
-            ran = run("pki", "issue", f"-issuer_name={name}", "-format=json", "/above/issuer/top", "/below/", *options)
-            assert ran.code == 0
-            shown.append(json.loads(ran.out)["data"])
-        assert shown[0]["issuer_name"] == "by-caveau"
-        assert shown[0].keys() == shown[1].keys()
-        ran = caveau("pki", "reissue", "-format=json", "above/issuer/top", "below/issuer/by-bao", "below")
-        shown.append(json.loads(ran.out)["data"])
-        assert len({each["key_id"] for each in shown}) == 3
-        texts = [_text(each["certificate"]) for each in shown]
+            result = run(
+                "pki", "issue", f"-issuer_name={name}", "-format=json", "/above/issuer/top", "/below/", *options
+            )
+            assert result.code == 0
+            issuers.append(json.loads(result.out)["data"])
+        assert issuers[0]["issuer_name"] == "by-caveau"
+        assert issuers[0].keys() == issuers[1].keys()
+        result = caveau("pki", "reissue", "-format=json", "above/issuer/top", "below/issuer/by-bao", "below")
+        issuers.append(json.loads(result.out)["data"])
+        assert len({issuer["key_id"] for issuer in issuers}) == 3
+        texts = [_text(issuer["certificate"]) for issuer in issuers]
         assert texts[0] == texts[1] == texts[2]
         assert "pathlen:1" in texts[0]
 
@@ -139,9 +141,9 @@ class TestBesideBao:
         ],
     )
     def test_mistakes(self, caveau: Runner, arguments: list[str], cause: str) -> None:
-        ran = caveau("pki", *arguments)
-        assert ran.code == 1
-        assert cause in ran.err
+        result = caveau("pki", *arguments)
+        assert result.code == 1
+        assert cause in result.err
 
 
 def test_the_checks_are_listed_without_a_mount_and_a_server(caveau: Runner) -> None:
@@ -165,7 +167,7 @@ def test_an_intermediate_like_another_may_not_issue_more(
         monkeypatch.setenv("VAULT_TOKEN", server.token)
         assert caveau("secrets", "enable", "-max-lease-ttl=87600h", "pki").code == 0
         assert caveau("write", "pki/root/generate/internal", "common_name=Root", "key_type=ec", "ttl=999h").code == 0
-        made = [
+        results = [
             caveau("pki", command, f"-issuer_name={name}", "-format=json", "pki/issuer/default", *arguments)
             for command, name, *arguments in (
                 ("issue", "one", "pki", f"common_name={common}", "key_type=ec", "ttl=99h", *limits),
@@ -177,13 +179,13 @@ def test_an_intermediate_like_another_may_not_issue_more(
         assert caveau("secrets", "enable", "-path=below", "pki").code == 0
         same = caveau("pki", "issue", "-issuer_name=one", "pki/issuer/one", "below", "common_name=B", "ttl=9h")
         assert same.code == 0
-    first, second = (_text(json.loads(ran.out)["data"]["certificate"]) for ran in made)
+    first, second = (_text(json.loads(result.out)["data"]["certificate"]) for result in results)
     assert first == second
     assert "email:.example" in "".join(first)
 
 
 def _never_empty(original: Callable[..., None]) -> Callable[..., None]:
-    """The constructor of an extension, as strict as in cryptography 51."""
+    """Wrap an extension's constructor so that it rejects an empty list, as cryptography 51 does."""
 
     def create(self: object, values: Iterable[object]) -> None:
         listed = list(values)
@@ -195,10 +197,10 @@ def _never_empty(original: Callable[..., None]) -> Callable[..., None]:
 
 
 def _text(pem: str) -> list[str]:
-    """What ``openssl`` says of a certificate, without its keys, signature and times."""
+    """Return the ``openssl`` text form of a certificate, without its keys, signature and validity period."""
     parts = ["-certopt", "no_header,no_version,no_serial,no_sigdump,no_validity,no_pubkey"]
-    done = subprocess.run(["openssl", "x509", "-noout", "-text", *parts], input=pem, capture_output=True, text=True)
-    assert done.returncode == 0
-    lines = done.stdout.splitlines()
+    result = subprocess.run(["openssl", "x509", "-noout", "-text", *parts], input=pem, capture_output=True, text=True)
+    assert result.returncode == 0
+    lines = result.stdout.splitlines()
     hidden = {n + 1 for n, line in enumerate(lines) if "Subject Key Identifier" in line}
     return " ".join(line.strip() for n, line in enumerate(lines) if n not in hidden)

@@ -1,4 +1,4 @@
-"""``caveau ssh`` runs SSH with what the server has issued, and returns its exit code."""
+"""``caveau ssh`` runs SSH with the credentials that the server has issued, and returns its exit code."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ REFUSED = Answer(400, {"errors": ["extensions [permit-user-rc] are not on allowe
 
 @pytest.fixture
 def program(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """In place of SSH: it shows its arguments and the files in its options."""
+    """A fake SSH executable that logs its arguments and the contents of the files named in its options."""
     (home / ".ssh").mkdir()
     (home / ".ssh" / "id_ecdsa.pub").write_text("public key")
     path = tmp_path / "program"
@@ -32,39 +32,39 @@ def program(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path
 
 def test_a_certificate(caveau: Runner, program: Path, home: Path) -> None:
     with serving(SIGNED) as stub:
-        ran = caveau("ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "ann@127.0.0.1", "-v", "uptime")
-    assert (ran.code, ran.err) == (7, "")
+        result = caveau("ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "ann@127.0.0.1", "-v", "uptime")
+    assert (result.code, result.err) == (7, "")
     assert stub.asked[0].path == "/v1/ssh/sign/r"
     assert {"public_key": "public key", "valid_principals": "ann"}.items() <= stub.asked[0].body.items()
-    arguments, _, shown = Path(f"{program}.log").read_text().partition("\n")
+    arguments, _, logged = Path(f"{program}.log").read_text().partition("\n")
     assert arguments.startswith(f"-i {home}/.ssh/id_ecdsa -o CertificateFile=")
     assert arguments.endswith("-o StrictHostKeyChecking=ask ann@127.0.0.1 -v uptime")
-    assert shown == "certificate\n"
+    assert logged == "certificate\n"
 
 
 def test_hosts_with_certificates(caveau: Runner, program: Path) -> None:
     with serving(SIGNED, Answer(200, b"ssh-ed25519 AAAA\n")) as stub:
         caveau("ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "-host-key-mount-point=hosts/", "127.0.0.1")
     assert stub.asked[1].path == "/v1/hosts/public_key"
-    shown = Path(f"{program}.log").read_text()
-    assert "StrictHostKeyChecking=yes" in shown
-    assert shown.endswith("@cert-authority * ssh-ed25519 AAAA\n")
+    logged = Path(f"{program}.log").read_text()
+    assert "StrictHostKeyChecking=yes" in logged
+    assert logged.endswith("@cert-authority * ssh-ed25519 AAAA\n")
 
 
 def test_a_role_that_does_not_allow_all_extensions_has_its_own(caveau: Runner, program: Path) -> None:
     with serving(REFUSED, SIGNED) as stub:
-        ran = caveau(
+        result = caveau(
             "ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "-no-exec", "-field=serial_number", "a@b"
         )
-    assert (ran.code, ran.out) == (0, "1f")
-    assert ["extensions" in asked.body for asked in stub.asked] == [True, False]
+    assert (result.code, result.out) == (0, "1f")
+    assert ["extensions" in request.body for request in stub.asked] == [True, False]
 
 
 def test_a_one_time_password(caveau: Runner, program: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shutil.which", lambda name: None)
     with serving(PASSWORD) as stub:
-        ran = caveau("ssh", f"-address={stub.address}", "-mode=otp", "-role=o", "ann@127.0.0.1")
-    assert (ran.code, ran.out) == (7, "OTP for the session is: one-time\n")
+        result = caveau("ssh", f"-address={stub.address}", "-mode=otp", "-role=o", "ann@127.0.0.1")
+    assert (result.code, result.out) == (7, "OTP for the session is: one-time\n")
     assert stub.asked[0].body == {"ip": "127.0.0.1", "username": "ann"}
     assert Path(f"{program}.log").read_text() == "-p 2222 -o StrictHostKeyChecking=ask ann@127.0.0.1\n"
 
@@ -74,6 +74,6 @@ def test_a_one_time_password(caveau: Runner, program: Path, monkeypatch: pytest.
     (["-role=r", "-mode=ca", "a@b"], 1, "Could not find an SSH public key"),
 ])  # fmt: skip
 def test_wrong_usage(caveau: Runner, arguments: list[str], code: int, problem: str) -> None:
-    ran = caveau("ssh", *arguments)
-    assert ran.code == code
-    assert problem in ran.err
+    result = caveau("ssh", *arguments)
+    assert result.code == code
+    assert problem in result.err

@@ -1,4 +1,4 @@
-"""``version-history``, where ``vault`` shows less."""
+"""Output of ``version-history`` that ``vault`` does not print."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ def test_the_history_of_versions_has_the_builds(caveau: Runner) -> None:
     builds = {"0.1.0+g1cfc2725": "2026-12-01T00:00:00Z", "0.1.0+g669ea584": "2026-12-22T00:00:00Z"}
     info = {"timestamp_installed": "2026-12-01T00:00:00Z", "build_date": "", "caveau_versions": builds}
     with serving(Answer(200, {"data": {"keys": ["1.21.0"], "key_info": {"1.21.0": info}}})) as stub:
-        done = caveau("version-history", f"-address={stub.address}")
-    assert [line.split() for line in done.out.splitlines()[-2:]] == [[*build] for build in builds.items()]
+        result = caveau("version-history", f"-address={stub.address}")
+    assert [line.split() for line in result.out.splitlines()[-2:]] == [[*build] for build in builds.items()]

@@ -71,12 +71,12 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.slow
 @pytest.mark.usefixtures("client", "at_server", "files")
 def test_the_output_equals_that_of_openbao(caveau: Runner, bao: Runner) -> None:
-    """Line by line, as later ones build on earlier ones."""
+    """The command lines run in order, because later ones depend on earlier ones."""
     for line in filter(None, LINES.split("\n")):
         words = line.replace("AES", AES).replace("SHORT", AES_128)
         ours, theirs = (
-            runner("transit", *shlex.split(words.replace("WHO", who)))
-            for runner, who in ((caveau, "we"), (bao, "they"))
+            runner("transit", *shlex.split(words.replace("WHO", prefix)))
+            for runner, prefix in ((caveau, "we"), (bao, "they"))
         )
         assert (ours.code, ours.out) == (theirs.code, theirs.out), (line, ours.err, theirs.err)
         assert bool(ours.err) == bool(theirs.err), line
@@ -84,8 +84,8 @@ def test_the_output_equals_that_of_openbao(caveau: Runner, bao: Runner) -> None:
 
 @pytest.mark.usefixtures("at_server", "files")
 def test_the_key_that_arrives_is_the_one_that_was_given(caveau: Runner, client: Client) -> None:
-    ran = caveau("transit", "import", "cli/keys/arrives", "@lines", "exportable=true")
-    assert (ran.code, ran.err) == (0, "")
+    result = caveau("transit", "import", "cli/keys/arrives", "@lines", "exportable=true")
+    assert (result.code, result.err) == (0, "")
     exported = client.read("cli/export/encryption-key/arrives")
     assert exported is not None
     assert exported["data"]["keys"] == {"1": AES}
@@ -96,18 +96,18 @@ def test_a_key_in_a_file_as_windows_saves_it(caveau: Runner, files: Path) -> Non
     (files / "saved").write_text(f"{AES} \r\n", encoding="utf-16")
     assert caveau("transit", "import", "cli/keys/saved", "@saved").code == 0
     (files / "empty").write_text("\n")
-    ran = caveau("transit", "import", "cli/keys/empty", "@empty")
-    assert (ran.code, ran.err) == (1, "the source key material is empty\n")
+    result = caveau("transit", "import", "cli/keys/empty", "@empty")
+    assert (result.code, result.err) == (1, "the source key material is empty\n")
 
 
 @pytest.mark.usefixtures("client", "at_server", "files")
 def test_the_hash_that_is_named_is_the_one_that_wraps(caveau: Runner) -> None:
-    """The original wraps with SHA256 whatever is named, so that its server refuses the key."""
+    """``bao`` always wraps with SHA256, whichever hash is given, so its server rejects the key."""
     assert caveau("transit", "import", "cli/keys/hash", "@aes", "hash_function=SHA512").code == 0
 
 
 @pytest.mark.usefixtures("client", "at_server", "files")
 def test_the_key_is_not_in_messages(caveau: Runner) -> None:
-    ran = caveau("transit", "import", "cli/keys/secret", f"{AES[:-1]}!")
-    assert ran.code == 1
-    assert AES[:20] not in ran.out + ran.err
+    result = caveau("transit", "import", "cli/keys/secret", f"{AES[:-1]}!")
+    assert result.code == 1
+    assert AES[:20] not in result.out + result.err

@@ -1,4 +1,4 @@
-"""``caveau user`` against a real server, and the household test with only the CLI."""
+"""``caveau user`` against a real server, including a complete household scenario that uses only the CLI."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ def running():
 
 @pytest.fixture
 def as_(caveau, running, monkeypatch):
-    """Run a command line with a token, check its exit code, and return its output."""
+    """A function that runs a command line with a token, checks its exit code, and returns its output."""
     monkeypatch.setenv("VAULT_ADDR", running.address)
 
     def run(token, line, stdin="", code=0, typed=None):
         monkeypatch.setenv("VAULT_TOKEN", token)
-        ran = caveau(*line.split(), stdin=stdin, typed=typed)
-        assert ran.code == code, ran
-        return ran.out + ran.err * bool(code)
+        result = caveau(*line.split(), stdin=stdin, typed=typed)
+        assert result.code == code, result
+        return result.out + result.err * bool(code)
 
     return run
 
@@ -63,7 +63,7 @@ def test_offboard_has_its_own_exit_code_if_something_remains(as_):
 
 
 def test_a_household_comes_and_goes(as_, monkeypatch):
-    """An administrator, a second person with a phone, and a third who leaves. Nobody writes a policy."""
+    """An administrator, a user with an authenticator app, and a user who is offboarded. No one writes a policy."""
     as_("root", "auth enable userpass")
     as_("root", "secrets enable -path=family kv-v2")
     as_("root", "kv put family/kids/wifi username=guests")
@@ -77,7 +77,7 @@ def test_a_household_comes_and_goes(as_, monkeypatch):
 
     assert "Set the password of mia" in as_("", f"user accept {link}", "only Mia knows\n")
     mia, old_phone = log_in(as_, "mia", "only Mia knows"), log_in(as_, "MIA", "only Mia knows")
-    assert [each["current"] for each in json.loads(as_(mia, "user sessions -format=json"))] == [False, True]
+    assert [session["current"] for session in json.loads(as_(mia, "user sessions -format=json"))] == [False, True]
     as_(mia, "user change-password", "only Mia knows\nonly Mia knew\n")
     as_(old_phone, "token lookup", code=2)
     laptop = log_in(as_, "mia", "only Mia knew")
@@ -99,7 +99,7 @@ def test_a_household_comes_and_goes(as_, monkeypatch):
     assert "Two-factor authentication is on" in as_(mia, "mfa enable", typed="")
     login = "login -no-store -token-only -method=userpass username=mia password=-"
     phone = as_("", login, typed="only Mia knew").strip()
-    assert next(periods, None) is None  # the login has asked for a code
+    assert next(periods, None) is None  # the login prompted for a code
     as_(phone, "token lookup")
     as_("root", "user lost-phone mia")
     as_(phone, "token lookup", code=2)

@@ -11,7 +11,7 @@ from caveau.cli.http_api import HttpApi
 
 
 def copied(old: Client, new: Client, path: str) -> Servers:
-    """Copy the mount at ``path``, which is named after its type. It has the id 1 in the storage of ``old``."""
+    """Copy the mount at ``path``, which is named after its type and has the ID 1 in the storage of ``old``."""
     apis = [HttpApi(client) for client in (old, new)]
     servers = Servers(*apis)
     try:

@@ -1,5 +1,7 @@
-"""``operator copy`` for the Azure engine and logins with Azure. OpenBao has none, so that the old server is another
-namespace of Caveau, and only what the storage of Vault has is given here."""
+"""``operator copy`` for the Azure secrets engine and auth method.
+
+OpenBao has neither, so the source is another namespace of Caveau, and Vault's raw storage entry is faked.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +23,9 @@ def test_configuration_and_roles_are_copied(monkeypatch):
     with caveau_server() as server, azure() as microsoft:
         root = Client(Settings(parse_address(server.address), token=server.token))
         old, new = (root.with_(namespace=f"{name}/") for name in ("old", "new"))
-        for each in (old, new):
-            root.write(f"sys/namespaces/{each.settings.namespace.strip('/')}", {})
-            each.write("sys/mounts/azure", {"type": "azure"})
+        for client in (old, new):
+            root.write(f"sys/namespaces/{client.settings.namespace.strip('/')}", {})
+            client.write("sys/mounts/azure", {"type": "azure"})
         endpoints = dict.fromkeys(("login_endpoint", "management_endpoint", "graph_endpoint"), microsoft.address)
         old.write("azure/config", {"tenant_id": TENANT, "client_id": CLIENT, "client_secret": "s3cret", **endpoints})
         shop = microsoft.directory.add_application("shop")
@@ -32,14 +34,14 @@ def test_configuration_and_roles_are_copied(monkeypatch):
         old.write("azure/static-roles/shop", {"application_object_id": shop["id"], "defer_initial_creds": True})
         servers = copied(old, new, "azure")
         assert servers.written == ["azure/config", "azure/roles/web"]
-        assert [each.partition(":")[0] for each in servers.problems] == [
+        assert [problem.partition(":")[0] for problem in servers.problems] == [
             "old/azure/roles/kept",
             "old/azure/static-roles/shop",
         ]
-        for each in (old, new):
-            each.write("sys/auth/azure", {"type": "azure"})
+        for client in (old, new):
+            client.write("sys/auth/azure", {"type": "azure"})
         old.write("auth/azure/config", {"tenant_id": TENANT, "resource": "https://shop.example.com", "retry_delay": 9})
         copied(old, new, "auth/azure")
         assert opened(new.read("auth/azure/config")) == opened(old.read("auth/azure/config"))
-        made = opened(new.read("azure/creds/web"))
-        assert not microsoft.directory.accepts(made["client_id"], made["client_secret"])
+        credentials = opened(new.read("azure/creds/web"))
+        assert not microsoft.directory.accepts(credentials["client_id"], credentials["client_secret"])

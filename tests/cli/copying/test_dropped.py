@@ -38,7 +38,7 @@ RESTRICTED = {
 
 def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypatch):
     with caveau_server() as source, vault_server() as target:
-        old, new = (connected(each.address, each.token) for each in (source, target))
+        old, new = (connected(server.address, server.token) for server in (source, target))
         for variable, value in (("ADDR", target.address), ("TOKEN", target.token), ("FROM_TOKEN", source.token)):
             monkeypatch.setenv(f"VAULT_{variable}", value)
         old.write("sys/auth/approle", {"type": "approle"})
@@ -48,8 +48,8 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         for path, (_, data) in RESTRICTED.items():
             old.write(path, data)
 
-        def copy(*flags, **how):
-            return caveau("operator", "copy", f"-from={source.address}", *flags, **how)
+        def copy(*flags, **options):
+            return caveau("operator", "copy", f"-from={source.address}", *flags, **options)
 
         first = copy(typed="n\n")
         assert first.code == 2

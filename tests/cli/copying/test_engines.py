@@ -1,4 +1,4 @@
-"""What ``operator copy`` writes for engines that only Vault has, so that no real server can be copied here."""
+"""What ``operator copy`` writes for engines that only Vault has. The source server is faked."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from .mounts import copied
 
 
 class Old(Client):
-    """Has the answers of Vault by their paths, and the same API as ``new``."""
+    """A fake client that returns canned Vault responses by path, and describes the same API as ``new``."""
 
-    def __init__(self, answers, new=None):
+    def __init__(self, responses, new=None):
         super().__init__(Settings(parse_address(f"http://{NOWHERE}")))
-        self.answers = answers
+        self.answers = responses
         self.answer = new and new.answer
 
     def read(self, path, query=None):
@@ -38,15 +38,15 @@ class Old(Client):
 
 
 class Ignoring(Old):
-    """Takes whatever is written, without a warning."""
+    """A fake server that accepts every write without a warning."""
 
     def write(self, path, data, **_):
         return None
 
 
 def test_a_role_that_allows_more_than_before_is_reported():
-    shown = {"auth/approle/role/web": {"bound_cidrs": ["::1"]}}
-    servers = Servers(HttpApi(Old({})), HttpApi(Ignoring(shown)), allow_lost_restrictions=True)
+    data = {"auth/approle/role/web": {"bound_cidrs": ["::1"]}}
+    servers = Servers(HttpApi(Old({})), HttpApi(Ignoring(data)), allow_lost_restrictions=True)
     written = {"requestBody": {"content": {"application/json": {"schema": {"properties": {"policies": {}}}}}}}
     servers.known = Description({"paths": {"/auth/approle/role/{name}": {"post": written}}})
     role = {"allowed_days": ["monday"], "bound_to": "", "bound_cidrs": ["::1"], "color": "red"}
@@ -58,7 +58,7 @@ def test_a_role_that_allows_more_than_before_is_reported():
 
 
 class Forgetting(Old):
-    """Describes no fields, and stores everything except ``max_ttl``."""
+    """A fake server that describes no fields, and stores everything except ``max_ttl``."""
 
     def write(self, path, data, **_):
         self.answers[path] = {name: value for name, value in data.items() if name != "max_ttl"}
@@ -76,8 +76,8 @@ def test_a_write_is_undone_if_reading_it_back_shows_a_lost_restriction(before):
 
 
 def test_the_longest_lifetime_of_tokens_is_copied():
-    place = "sys/mounts/auth/token/tune"
-    shown = {"default_lease_ttl": 2764800, "max_lease_ttl": 3600}  # the first is that of the server
+    tune_path = "sys/mounts/auth/token/tune"
+    data = {"default_lease_ttl": 2764800, "max_lease_ttl": 3600}  # the default TTL is the server's
     written = []
 
     class New(Old):
@@ -86,10 +86,10 @@ def test_the_longest_lifetime_of_tokens_is_copied():
             self.answers[path] |= data
             return {}
 
-    servers = Servers(HttpApi(Old({place: shown})), HttpApi(New({place: {**shown, "max_lease_ttl": 2764800}})))
+    servers = Servers(HttpApi(Old({tune_path: data})), HttpApi(New({tune_path: {**data, "max_lease_ttl": 2764800}})))
     mount = {"type": "token", "config": {"default_lease_ttl": 0, "max_lease_ttl": 3600}}
     asyncio.run(enable(servers, "auth/token", mount, mount))
-    assert written == [(place, {"max_lease_ttl": 3600})]
+    assert written == [(tune_path, {"max_lease_ttl": 3600})]
 
 
 def test_registered_plugins_are_copied_in_all_versions():
@@ -104,14 +104,14 @@ def test_registered_plugins_are_copied_in_all_versions():
         def read(self, path, query=None):
             return super().read(f"{path}?{query['version']}" if query else path)
 
-    own = {"type": "secret", "name": "kv", "version": "v1", "builtin": True}
+    builtin = {"type": "secret", "name": "kv", "version": "v1", "builtin": True}
     listed = [
-        own,
+        builtin,
         *({"type": "auth", "name": "kerberos", "version": version, "sha256": "5e"} for version in ("", "v2")),
     ]
-    shown = {"command": "k", "args": ["a"], "sha256": "5e", "builtin": False, "name": "kerberos"}
+    data = {"command": "k", "args": ["a"], "sha256": "5e", "builtin": False, "name": "kerberos"}
     path = "sys/plugins/catalog/auth/kerberos"
-    old = {"sys/plugins/catalog": {"detailed": listed}, path: shown, f"{path}?v2": {**shown, "version": "v2"}}
+    old = {"sys/plugins/catalog": {"detailed": listed}, path: data, f"{path}?v2": {**data, "version": "v2"}}
     servers = Servers(HttpApi(OldCatalog(old)), HttpApi(New({})))
     asyncio.run(copy_plugins(servers))
     first = {"command": "k", "args": ["a"], "sha256": "5e"}
@@ -120,7 +120,7 @@ def test_registered_plugins_are_copied_in_all_versions():
 
 
 def test_consul_is_copied_with_its_token():
-    answers = {
+    responses = {
         "consul/config/access": {"address": "127.0.0.1:1", "scheme": "https"},
         "sys/raw/logical/1/config/access": {
             "value": '{"address": "127.0.0.1:1", "scheme": "https", "token": "T", "ca_cert": "", "client_key": ""}'
@@ -134,7 +134,7 @@ def test_consul_is_copied_with_its_token():
     with caveau_server() as running:
         new = Client(Settings(parse_address(running.address), token=running.token))
         new.write("sys/mounts/consul", {"type": "consul"})
-        first, second = (copied(Old(answers, new), new, "consul") for _ in range(2))
+        first, second = (copied(Old(responses, new), new, "consul") for _ in range(2))
         assert not first.problems
         assert new.read("consul/config/access")["data"]["scheme"] == "https"
         role = new.read("consul/roles/web")["data"]
@@ -144,13 +144,13 @@ def test_consul_is_copied_with_its_token():
 
 
 def test_access_to_google_cloud_is_copied():
-    """A roleset gets a service account of its own on the new server."""
+    """A roleset gets its own service account on the new server."""
     bindings = {"//cloudresourcemanager.googleapis.com/projects/shop": ["roles/viewer", "roles/browser"]}
     accounts = {"service_account_project": "shop", "secret_type": "access_token", "token_scopes": ["a"]}
     with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as cloud, caveau_server() as running:
         cloud.add_policy("cloudresourcemanager/v3/projects/shop")
         endpoints = cloud.endpoints("cloudresourcemanager", "iam")
-        answers = {
+        responses = {
             "gcp/config": {"ttl": 60, "max_ttl": 0, "custom_endpoint": endpoints},
             "sys/raw/logical/1/config": {"value": json.dumps({"CredentialsRaw": cloud.credentials()})},
             "gcp/roleset": {"keys": ["web"]},
@@ -163,7 +163,7 @@ def test_access_to_google_cloud_is_copied():
         }  # fmt: skip
         new = Client(Settings(parse_address(running.address), token=running.token))
         new.write("sys/mounts/gcp", {"type": "gcp"})
-        first, second = (copied(Old(answers, new), new, "gcp") for _ in range(2))
+        first, second = (copied(Old(responses, new), new, "gcp") for _ in range(2))
         assert not first.problems + second.problems
         assert "gcp/roleset/web" in first.written
         assert "gcp/roleset/web" not in second.written

@@ -1,5 +1,7 @@
-"""A real Vault 2 goes to Caveau, and from there to a new Vault, to a new OpenBao, and back to the old one. What clients
-hold still works."""
+"""Migrates a real Vault 2 to Caveau, and from there to a new Vault, a new OpenBao, and back to the old Vault.
+
+Existing tokens, passwords and ciphertexts must keep working.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +86,7 @@ def unseal(server: Client, key: str) -> None:
 
 
 def refused(server: Client, path: str, data: dict[str, Any] | None = None) -> bool:
-    """Whether the server does not answer a request yet. With ``data``, it is one that writes."""
+    """Return whether a request fails with an API error. It is a write if ``data`` is given, otherwise a read."""
     try:
         server.write(path, data) if data else server.read(path)
     except APIError:
@@ -93,25 +95,25 @@ def refused(server: Client, path: str, data: dict[str, Any] | None = None) -> bo
 
 
 def used(server: Client, ciphertext: str) -> dict[str, Any]:
-    """What clients get for what they hold, such as this ciphertext and a password."""
+    """Use the server as existing clients would, with this ciphertext and a password, and return the results."""
 
-    def ask(path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
+    def call(path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
         return opened(server.write(path, data) if data else server.read(path))
 
     login = server.write("auth/userpass/login/ann", {"password": "correct-horse"})
     assert login is not None
     return {
-        "secret": ask(SECRET)["data"],
+        "secret": call(SECRET)["data"],
         "earlier version": opened(server.read(SECRET, {"version": 1}))["data"],
-        "plaintext": ask("transit/decrypt/app", {"ciphertext": ciphertext})["plaintext"],
-        "HMAC": ask("transit/hmac/mac", {"input": "aGk="})["hmac"],
-        "authority": ask("pki/issue/web", {"common_name": "a.example"})["issuing_ca"],
-        "SSH authority": ask("ssh/config/ca")["public_key"].strip(),
-        "code": ask("totp/code/ann")["code"],
-        "permissions": ask("rabbitmq/roles/shop")["vhosts"],
+        "plaintext": call("transit/decrypt/app", {"ciphertext": ciphertext})["plaintext"],
+        "HMAC": call("transit/hmac/mac", {"input": "aGk="})["hmac"],
+        "authority": call("pki/issue/web", {"common_name": "a.example"})["issuing_ca"],
+        "SSH authority": call("ssh/config/ca")["public_key"].strip(),
+        "code": call("totp/code/ann")["code"],
+        "permissions": call("rabbitmq/roles/shop")["vhosts"],
         "policies": login["auth"]["token_policies"],
-        "lockout": ask("sys/mounts/auth/userpass/tune")["user_lockout_threshold"],
-        "scope": ask("identity/oidc/scope/groups")["template"],
+        "lockout": call("sys/mounts/auth/userpass/tune")["user_lockout_threshold"],
+        "scope": call("identity/oidc/scope/groups")["template"],
     }
 
 
@@ -123,8 +125,8 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
     new_home.mkdir()
     with ExitStack() as stack:
         first = stack.enter_context(server_at(home, [VAULT], OLD))
-        made = connected(first.address, "").answer("PUT", "sys/init", body={"secret_shares": 1, "secret_threshold": 1})
-        key, root = made["keys"][0], made["root_token"]
+        init = connected(first.address, "").answer("PUT", "sys/init", body={"secret_shares": 1, "secret_threshold": 1})
+        key, root = init["keys"][0], init["root_token"]
         old = connected(first.address, root)
         unseal(old, key)
         for path, data in FILLED.items():
@@ -139,16 +141,18 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
         snapshot.write_bytes(old.request("GET", "sys/storage/raft/snapshot").body)
         (tmp_path / "keys").write_text(key)
         (tmp_path / "new.hcl").write_text(NEW.replace("$HOME", str(new_home)).replace("$PORT", "8200"))
-        taken = caveau("operator", "adopt", f"-config={tmp_path}/new.hcl", f"-keys-file={tmp_path}/keys", str(snapshot))
-        assert (taken.code, taken.err) == (0, "")
+        adopted = caveau(
+            "operator", "adopt", f"-config={tmp_path}/new.hcl", f"-keys-file={tmp_path}/keys", str(snapshot)
+        )
+        assert (adopted.code, adopted.err) == (0, "")
         second = stack.enter_context(server_at(new_home, CAVEAU, NEW))
-        here = connected(second.address, root)
-        unseal(here, key)
-        assert used(here, ciphertext) == before
+        caveau_client = connected(second.address, root)
+        unseal(caveau_client, key)
+        assert used(caveau_client, ciphertext) == before
         assert opened(connected(second.address, token).read(SECRET))["data"] == before["secret"]
-        here.write("auth/approle/login", {"role_id": "web", "secret_id": "secret-of-web"})
-        here.write(SECRET, {"data": {"password": "third"}})
-        since = before | {"secret": {"password": "third"}}
+        caveau_client.write("auth/approle/login", {"role_id": "web", "secret_id": "secret-of-web"})
+        caveau_client.write(SECRET, {"data": {"password": "third"}})
+        expected = before | {"secret": {"password": "third"}}
 
         monkeypatch.setenv("VAULT_FROM_TOKEN", root)
         others = [stack.enter_context(start()) for start in (vault_server, bao_server)]
@@ -159,10 +163,10 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
             missing = ("aws", "gcp", "ldap", "radius") if server is others[1] else ()
             problems = [f"  auth/{name}: plugin not found in the catalog: {name}" for name in missing]
             assert [line for line in copied.err.splitlines() if line.startswith("  ")] == problems
-            there = connected(server.address, server.token)
-            assert used(there, ciphertext) == since
-            there.write("auth/approle/role/web/custom-secret-id", {"secret_id": "another-secret-of-web"})
-            there.write("auth/approle/login", {"role_id": "web", "secret_id": "another-secret-of-web"})
-            assert missing or all(opened(there.read(path)) for path in OF_VAULT)
-            assert missing or not opened(there.read("auth/gcp/role/people"))["allow_gce_inference"]
-        assert opened(connected(first.address, token).read(SECRET))["data"] == since["secret"]
+            target = connected(server.address, server.token)
+            assert used(target, ciphertext) == expected
+            target.write("auth/approle/role/web/custom-secret-id", {"secret_id": "another-secret-of-web"})
+            target.write("auth/approle/login", {"role_id": "web", "secret_id": "another-secret-of-web"})
+            assert missing or all(opened(target.read(path)) for path in OF_VAULT)
+            assert missing or not opened(target.read("auth/gcp/role/people"))["allow_gce_inference"]
+        assert opened(connected(first.address, token).read(SECRET))["data"] == expected["secret"]

@@ -1,4 +1,4 @@
-"""``operator copy``: where a login needs a second factor, it needs it on the new server too, from the first moment."""
+"""``operator copy``: a login that requires MFA on the old server is never possible without MFA on the new one."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ DUO = {"api_hostname": "api.example", "integration_key": "a", "secret_key": "b"}
 
 @pytest.fixture
 def raw(tmp_path: Path) -> str:
-    """The configuration of a server that shows its storage."""
+    """A ``-config`` flag that enables the raw storage endpoint."""
     (tmp_path / "raw.hcl").write_text("raw_storage_endpoint = true\n")
     return f"-config={tmp_path}/raw.hcl"
 
 
 @pytest.fixture
 def connect(monkeypatch: pytest.MonkeyPatch) -> Callable[[Server, Server], tuple[Client, Client]]:
-    """Let commands copy from the first server to the second one."""
+    """A function that points ``operator copy`` from one server to another, and returns a client for each."""
 
     def connect(old: Server, new: Server) -> tuple[Client, Client]:
         for name, value in (("ADDR", new.address), ("TOKEN", new.token), ("FROM_TOKEN", old.token)):
             monkeypatch.setenv(f"VAULT_{name}", value)
-        first, second = (Client(Settings(parse_address(each.address), token=each.token)) for each in (old, new))
+        first, second = (Client(Settings(parse_address(server.address), token=server.token)) for server in (old, new))
         return first, second
 
     return connect
@@ -49,7 +49,7 @@ def written(client: Client, path: str, data: dict[str, Any]) -> dict[str, Any]:
 
 
 def fill(old: Client) -> Totp:
-    """Ann logs in with a password and an app, which is returned. Members of a group also need Duo."""
+    """Set up MFA: ann needs a password and TOTP, and members of a group also need Duo. Return ann's authenticator."""
     old.write("sys/auth/userpass", {"type": "userpass"})
     old.write("auth/userpass/users/ann", {"password": "pw"})
     accessor = opened(old.read("sys/auth"))["userpass/"]["accessor"]
@@ -69,19 +69,19 @@ def test_people_log_in_with_the_app_that_they_have(start: Start, caveau: Runner,
     with start(raw) as old_server, caveau_server() as new_server:
         old, new = connect(old_server, new_server)
         app = fill(old)
-        ran = caveau("operator", "copy", f"-from={old_server.address}")
-        assert ran.code == 2
-        (named,) = ran.err.splitlines()[2:]
-        assert "servers do not show its integration_key and secret_key" in named
+        result = caveau("operator", "copy", f"-from={old_server.address}")
+        assert result.code == 2
+        (problem,) = result.err.splitlines()[2:]
+        assert "servers do not show its integration_key and secret_key" in problem
 
         login = new.write("auth/userpass/login/ann", {"password": "pw"})
         assert login is not None
         assert not login["auth"]["client_token"]
         request = login["auth"]["mfa_requirement"]["mfa_request_id"]
         payload = {"phone": [app.code(app.counter(time.time()))]}
-        proven = new.write("sys/mfa/validate", {"mfa_request_id": request, "mfa_payload": payload})
-        assert proven is not None
-        assert proven["auth"]["client_token"]
+        validated = new.write("sys/mfa/validate", {"mfa_request_id": request, "mfa_payload": payload})
+        assert validated is not None
+        assert validated["auth"]["client_token"]
 
         again = caveau("operator", "copy", f"-from={old_server.address}")
         assert (again.code, again.err, again.out.splitlines()[-1]) == (0, "", "Success! Everything is copied.")
@@ -96,19 +96,19 @@ def test_logins_stay_behind_without_the_rule_for_their_second_factor(
     with bao_server(raw) as old_server, caveau_server() as new_server:
         old, new = connect(old_server, new_server)
         fill(old)
-        ran = caveau("operator", "copy", f"-from={old_server.address}", "auth/userpass")
-        assert ran.code == 2
-        assert "the new server lacks the group admins" in ran.err
-        assert f"auth/userpass: its logins could lack a second factor without {RULES}/admins" in ran.err
+        result = caveau("operator", "copy", f"-from={old_server.address}", "auth/userpass")
+        assert result.code == 2
+        assert "the new server lacks the group admins" in result.err
+        assert f"auth/userpass: its logins could lack a second factor without {RULES}/admins" in result.err
         assert new.read("auth/userpass/users/ann") is None
 
         everything = 'path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }'
         old.write("sys/policies/acl/some", {"policy": everything + 'path "identity/mfa/*" { capabilities = ["deny"] }'})
-        made = old.write("auth/token/create", {"policies": ["some"]})
-        assert made is not None
-        monkeypatch.setenv("VAULT_FROM_TOKEN", made["auth"]["client_token"])
-        ran = caveau("operator", "copy", f"-from={old_server.address}")
-        assert "auth/userpass: its logins could lack a second factor without identity/mfa\n" in ran.err
+        response = old.write("auth/token/create", {"policies": ["some"]})
+        assert response is not None
+        monkeypatch.setenv("VAULT_FROM_TOKEN", response["auth"]["client_token"])
+        result = caveau("operator", "copy", f"-from={old_server.address}")
+        assert "auth/userpass: its logins could lack a second factor without identity/mfa\n" in result.err
         assert new.read("auth/userpass/users/ann") is None
 
 
@@ -116,8 +116,8 @@ def test_a_server_that_takes_no_keys_asks_for_new_ones(caveau: Runner, connect: 
     with caveau_server(raw) as old_server, bao_server() as new_server:
         old, new = connect(old_server, new_server)
         fill(old)
-        ran = caveau("operator", "copy", f"-from={old_server.address}")
-        assert "Create new ones for 1 people with identity/mfa/method/totp/admin-generate" in ran.err
+        result = caveau("operator", "copy", f"-from={old_server.address}")
+        assert "Create new ones for 1 people with identity/mfa/method/totp/admin-generate" in result.err
         login = new.write("auth/userpass/login/ann", {"password": "pw"})
         assert login is not None
         assert login["auth"]["mfa_requirement"]
@@ -129,6 +129,6 @@ def test_self_enrollment_is_copied_or_reported(start: Start, caveau: Runner, con
         old, new = connect(old_server, new_server)
         old.write("sys/auth/userpass", {"type": "userpass"})
         old.write("identity/mfa/require", {"mount_accessor": opened(old.read("sys/auth/userpass"))["accessor"]})
-        ran = caveau("operator", "copy", f"-from={old_server.address}")
+        result = caveau("operator", "copy", f"-from={old_server.address}")
         copied = opened(new.read(f"{RULES}/two-factor-required")).get("self_enrollment", False)
-        assert (copied, "cannot set one up during their login" in ran.err) == (start is caveau_server, not copied)
+        assert (copied, "cannot set one up during their login" in result.err) == (start is caveau_server, not copied)

@@ -17,11 +17,11 @@ from caveau.cli.setup.configuration import permitted
     ],
 )
 def test_the_authority_is_limited_to_the_domains_of_the_home(name, domain):
-    usual, _ = permitted([])
-    assert permitted([name])[0] == usual + ([domain] if domain else [])
+    defaults, _ = permitted([])
+    assert permitted([name])[0] == defaults + ([domain] if domain else [])
 
 
 @pytest.mark.parametrize(("address", "network"), [("192.168.1.5", None), ("fd00::5", None), ("9.9.9.9", "9.9.9.9/32")])
 def test_the_authority_is_limited_to_the_networks_of_the_home(address, network):
-    _, usual = permitted([])
-    assert permitted([address])[1] == usual + ([network] if network else [])
+    _, defaults = permitted([])
+    assert permitted([address])[1] == defaults + ([network] if network else [])

@@ -1,4 +1,4 @@
-"""``caveau setup``, as somebody runs it who has a new machine and no experience."""
+"""``caveau setup``, as a first-time user runs it on a new machine."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ LOG_IN = 'printf %s "$PASSWORD" | caveau login -no-print -method=userpass userna
 
 
 def kept(text: str) -> dict[str, str]:
-    """What a user has to keep, by its name."""
+    """Return the address and credentials that the setup output tells the user to save, by label."""
     return dict(re.findall(r"^(Address|User|Password|Recovery key|Unseal key) +(\S.*)$", text, re.M))
 
 
@@ -36,14 +36,14 @@ PROCESS = "systemctl", "show", "--property=MainPID", "--value", "caveau"
 
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
-    """A machine on which somebody has run the setup, logged in, and written a secret."""
+    """A machine on which a user has run the setup, logged in, and written a secret."""
     if problem := missing():
         pytest.skip(problem)
-    with Machine(tmp_path_factory.mktemp("machines") / "home") as made:
-        made.kept = kept(made.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes"))  # as on hardened machines
+    with Machine(tmp_path_factory.mktemp("machines") / "home") as booted:
+        booted.kept = kept(booted.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes"))  # as on hardened machines
         write = f"{LOG_IN} && caveau kv put -mount=secret wifi a=hunter2"
-        made.run("sh", "-lc", write, PASSWORD=made.kept["Password"])
-        yield made
+        booted.run("sh", "-lc", write, PASSWORD=booted.kept["Password"])
+        yield booted
 
 
 @pytest.mark.slow
@@ -76,11 +76,11 @@ def test_the_administrator_may_choose_the_name_that_applications_learn(machine):
 def test_a_forgotten_password_is_replaced(machine):
     guess = "caveau login -no-store -method=userpass username=admin password"
     machine.run("sh", "-lc", f"for n in 1 2 3 4 5; do {guess}=$n; done; true")  # until the lockout
-    shown = kept(machine.run(CAVEAU, "setup", "-yes", "-new-password"))
-    assert shown["Password"] != machine.kept["Password"]
-    assert shown["Unseal key"] == machine.kept["Unseal key"]
-    machine.kept["Password"] = shown["Password"]
-    machine.run("sh", "-lc", LOG_IN, PASSWORD=shown["Password"])
+    credentials = kept(machine.run(CAVEAU, "setup", "-yes", "-new-password"))
+    assert credentials["Password"] != machine.kept["Password"]
+    assert credentials["Unseal key"] == machine.kept["Unseal key"]
+    machine.kept["Password"] = credentials["Password"]
+    machine.run("sh", "-lc", LOG_IN, PASSWORD=credentials["Password"])
     assert machine.run("sh", "-lc", READ) == "hunter2"
 
 
@@ -114,7 +114,7 @@ def test_a_lost_key_file_is_replaced_with_what_the_owner_has_kept(machine):
     machine.run("systemctl", "stop", "caveau")
     machine.run(CAVEAU, "setup", "-yes", text=machine.kept["Unseal key"])
     assert machine.run("sh", "-lc", READ) == "hunter2"
-    machine.run("chown", "root:root", "/etc/caveau/unseal.key")  # as a copy that root has put back
+    machine.run("chown", "root:root", "/etc/caveau/unseal.key")  # as if root had restored a copy
     machine.run("systemctl", "stop", "caveau")
     machine.run(CAVEAU, "setup", "-yes")
     assert machine.run("sh", "-lc", READ) == "hunter2"
@@ -122,17 +122,17 @@ def test_a_lost_key_file_is_replaced_with_what_the_owner_has_kept(machine):
 
 @pytest.mark.slow
 def test_a_new_machine_goes_on_with_a_snapshot(machine, tmp_path):
-    """Of the lost machine, there are its snapshot and what its owner has kept."""
+    """Only the snapshot and the credentials that the owner saved remain of the lost machine."""
     machine.run("sh", "-lc", "caveau operator raft snapshot save /root/saved.snap")
     new = Machine(tmp_path / "new")
     new.get(machine, "root/saved.snap")
     new.get(machine, "usr/local/lib/caveau")  # to save the time for copying it
     new.get(machine, "etc/caveau/caveau.hcl")  # as from a backup
     with new:
-        begin = CAVEAU, "setup", "-yes", "-restore=/root/saved.snap"
-        new.run(*begin, text="0" * 64, check=False)  # a wrong key does not stay
-        shown = new.run(*begin, text=machine.kept["Unseal key"])
-        assert kept(shown) == {}
+        restore = CAVEAU, "setup", "-yes", "-restore=/root/saved.snap"
+        new.run(*restore, text="0" * 64, check=False)  # a wrong key must not be stored
+        output = new.run(*restore, text=machine.kept["Unseal key"])
+        assert kept(output) == {}
         new.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
         assert new.run("sh", "-lc", READ) == "hunter2"
         new.run("systemctl", "restart", "caveau")
@@ -141,33 +141,34 @@ def test_a_new_machine_goes_on_with_a_snapshot(machine, tmp_path):
 
 @pytest.mark.slow
 def test_undo_keeps_the_data_until_it_is_told_otherwise(machine):
-    """The last test of this machine."""
+    """This must be the last test that uses this machine."""
     machine.run("/usr/local/bin/caveau", "setup", "-undo", "-yes")
     assert machine.run("systemctl", "is-active", "caveau", check=False) == "inactive\n"
     assert machine.created("*caveau*") >= {"/etc/caveau", "/etc/caveau/caveau.hcl", "/var/lib/caveau"}
     machine.run("test", "-s", "/etc/caveau/unseal.key", "-a", "-s", "/var/lib/caveau/data/node-id")
 
     machine.run(CAVEAU, "setup", "-undo", "-delete-data", "-yes")
-    places = ("/etc/", "/opt/", "/usr/local/", "/var/lib/", "/var/log/", "/home/")
-    left = [path for path in machine.created("*caveau*") if path.startswith(places)]
-    assert [path for path in left if not path.startswith(sys.prefix)] == []  # there, Python caches compiled modules
+    prefixes = ("/etc/", "/opt/", "/usr/local/", "/var/lib/", "/var/log/", "/home/")
+    remaining = [path for path in machine.created("*caveau*") if path.startswith(prefixes)]
+    # there, Python caches compiled modules
+    assert [path for path in remaining if not path.startswith(sys.prefix)] == []
     assert machine.run("id", "caveau", check=False) == ""
 
 
 def test_a_python_in_a_home_directory_is_refused_before_anything_is_written(monkeypatch, tmp_path):
-    """As of pyenv and uv. The service cannot start it, even if Caveau itself is elsewhere."""
+    """pyenv and uv install Python there. The service cannot run it, even if Caveau is installed elsewhere."""
     monkeypatch.setattr(sys, "base_prefix", "/root/.pyenv/versions/3.13.1")
     site = Site(tmp_path, tmp_path, system=True, names=(), port=free_port())
     with pytest.raises(CommandError, match="with the Python of the system, in a new folder: /usr/bin/python3"):
         plan.check(site)
 
 
-# By hand, where there is no systemd
+# Started manually, on machines without systemd
 
 
 @pytest.fixture
 def by_hand(home):
-    """Runs the setup of a user whose machine has no systemd."""
+    """A function that runs the setup as a user whose machine has no systemd."""
     if Path("/run/systemd/system").exists():
         pytest.skip("would change this machine's own services")
     port = free_port()
@@ -188,7 +189,7 @@ MOMENTS = (".config/caveau/unseal.key", ".config/caveau/caveau.hcl", ".local/sha
 
 @pytest.mark.slow
 def test_an_interrupted_setup_goes_on_when_it_is_repeated(by_hand, home):
-    found: dict[str, str] = {}
+    credentials: dict[str, str] = {}
     for moment in (*MOMENTS, "Recovery key"):
         with subprocess.Popen(
             [CAVEAU, "setup", "-yes", f"-port={by_hand.port}"],
@@ -201,14 +202,14 @@ def test_an_interrupted_setup_goes_on_when_it_is_repeated(by_hand, home):
                     time.sleep(0.001)
                 process.kill()
             for line in process.stdout:
-                found |= kept(line)
-                if moment in line:  # it is shown, but not yet valid
+                credentials |= kept(line)
+                if moment in line:  # printed, but not yet valid
                     process.kill()
-    done = by_hand("-yes")
-    assert done.returncode == 0, done.stderr
-    found |= kept(done.stdout)
-    command = done.stdout.partition("every boot:\n\n")[2].partition("\n")[0]
-    settings = re.search(r"export VAULT_.*", done.stdout)[0]
+    result = by_hand("-yes")
+    assert result.returncode == 0, result.stderr
+    credentials |= kept(result.stdout)
+    command = result.stdout.partition("every boot:\n\n")[2].partition("\n")[0]
+    settings = re.search(r"export VAULT_.*", result.stdout)[0]
     script = f"""{command} >log 2>&1 &
         {settings}
         until caveau status >/dev/null 2>&1; do sleep 0.1; done
@@ -216,28 +217,28 @@ def test_an_interrupted_setup_goes_on_when_it_is_repeated(by_hand, home):
         rm .vault-token; caveau operator generate-root -init 2>refused
         kill $! && wait
     """
-    environment = by_hand.environment | {"PASSWORD": found["Password"], "PATH": f"{CAVEAU.parent}:/bin"}
-    used = subprocess.run(["sh", "-c", script], env=environment, cwd=home, capture_output=True, text=True)
-    assert used.stdout == "1", used.stderr
+    environment = by_hand.environment | {"PASSWORD": credentials["Password"], "PATH": f"{CAVEAU.parent}:/bin"}
+    session = subprocess.run(["sh", "-c", script], env=environment, cwd=home, capture_output=True, text=True)
+    assert session.stdout == "1", session.stderr
     assert "requires a token for this, in addition to key shares" in (home / "refused").read_text()
 
 
 def test_nothing_happens_before_somebody_has_agreed(by_hand, home):
-    shown = by_hand("-dry-run")
-    assert shown.returncode == 0
-    assert str(home / ".config/caveau/caveau.hcl") in shown.stdout
-    refused = by_hand()
-    assert refused.returncode == 1
-    assert "use -yes" in refused.stderr
+    dry_run = by_hand("-dry-run")
+    assert dry_run.returncode == 0
+    assert str(home / ".config/caveau/caveau.hcl") in dry_run.stdout
+    rejected = by_hand()
+    assert rejected.returncode == 1
+    assert "use -yes" in rejected.stderr
     assert list(home.iterdir()) == []
 
 
 def test_a_port_in_use_is_named_with_its_program(by_hand, home):
     with socket.create_server(("127.0.0.1", by_hand.port)):
-        refused = by_hand("-yes")
-    assert refused.returncode == 1
-    assert f"Port {by_hand.port} is in use by " in refused.stderr
-    assert f"(process {os.getpid()})" in refused.stderr
+        rejected = by_hand("-yes")
+    assert rejected.returncode == 1
+    assert f"Port {by_hand.port} is in use by " in rejected.stderr
+    assert f"(process {os.getpid()})" in rejected.stderr
     assert list(home.iterdir()) == []
 
 
@@ -249,9 +250,9 @@ def test_another_server_is_left_alone(by_hand, home, existing, message):
     (home / existing).parent.mkdir(parents=True)
     (home / existing).write_text("mine")
     for arguments in (["-yes"], ["-undo", "-delete-data", "-yes"]):
-        refused = by_hand(*arguments)
-        assert refused.returncode == 1
-        assert message in refused.stderr or "nothing to undo" in refused.stderr
+        rejected = by_hand(*arguments)
+        assert rejected.returncode == 1
+        assert message in rejected.stderr or "nothing to undo" in rejected.stderr
     assert (home / existing).read_text() == "mine"
 
 
@@ -263,25 +264,25 @@ def test_another_server_is_left_alone(by_hand, home, existing, message):
     (["-restore=none.snap"], "there is no file"),
 ])  # fmt: skip
 def test_a_mistake_is_explained_before_anything_is_written(by_hand, home, arguments, message):
-    refused = by_hand("-yes", *arguments)
-    assert refused.returncode == 1
-    assert message in refused.stderr
+    rejected = by_hand("-yes", *arguments)
+    assert rejected.returncode == 1
+    assert message in rejected.stderr
     assert list(home.iterdir()) == []
 
 
 @pytest.mark.slow
 def test_what_must_be_kept_can_go_to_a_private_file(by_hand, home):
-    done = by_hand("-yes", f"-save={home / 'keep.txt'}")
-    assert done.returncode == 0, done.stderr
-    found = kept((home / "keep.txt").read_text())
-    assert set(found) == {"Address", "User", "Password", "Recovery key", "Unseal key"}
+    result = by_hand("-yes", f"-save={home / 'keep.txt'}")
+    assert result.returncode == 0, result.stderr
+    credentials = kept((home / "keep.txt").read_text())
+    assert set(credentials) == {"Address", "User", "Password", "Recovery key", "Unseal key"}
     assert (home / "keep.txt").stat().st_mode & 0o777 == 0o600
     for secret in ("Password", "Recovery key", "Unseal key"):
-        assert found[secret] not in done.stdout + done.stderr
+        assert credentials[secret] not in result.stdout + result.stderr
     assert not (home / ".config/caveau/admin.password").exists()
     assert by_hand("-undo", "-yes").returncode == 0
     again = by_hand("-yes")
     assert (again.returncode, kept(again.stdout)) == (0, {})
     gone = by_hand("-undo", "-delete-data", "-yes")
     assert gone.returncode == 0, gone.stderr
-    assert [each for each in home.rglob("*") if each.is_file()] == [home / "keep.txt"]
+    assert [path for path in home.rglob("*") if path.is_file()] == [home / "keep.txt"]

@@ -1,4 +1,4 @@
-"""``caveau setup`` without root, on a machine with systemd: the server is a service of its user."""
+"""``caveau setup`` without root, on a machine with systemd: the server runs as a user service."""
 
 from __future__ import annotations
 
@@ -16,17 +16,19 @@ SOON = "[Service]\nRestartSec=100ms\n"  # instead of 5 seconds after a crash
 
 
 class Home(Machine):
-    """A machine with the user ann, who has no rights of root."""
+    """A machine with the unprivileged user ann."""
 
     settings: dict[str, str]
-    """Of her clients, as the setup has shown them."""
+    """The environment variables for her clients, as printed by the setup."""
 
     def ann(self, command: str, text: str = "") -> str:
-        """Run a command of a shell in which she has just logged in. She logs out afterwards."""
+        """Run a shell command in a new login session of ann, which is closed afterwards."""
         return self.run("runuser", "--login", "ann", "--command", command, text=text)
 
     def read(self) -> str:
-        """Her secret, as soon as the server answers. She does not log in for that, which would start her services."""
+        """Wait for the server and return ann's secret. This avoids logging in as ann, which would start her
+        services.
+        """
         path = f"{CAVEAU.parent}:/usr/bin:/bin"
         return self.run("sh", "-c", READ, HOME="/home/ann", PATH=path, **self.settings)
 
@@ -36,16 +38,16 @@ def machine(tmp_path_factory):
     """A machine on which ann has run the setup, logged in, and written a secret."""
     if problem := missing():
         pytest.skip(problem)
-    with Home(tmp_path_factory.mktemp("machines") / "home") as made:
-        made.run("useradd", "--create-home", "--shell", "/bin/sh", "ann")
-        made.run("chmod", "a+x", *CAVEAU.parents, *Path(sys.executable).resolve().parents)  # if this is root's home
-        made.run("install", "-D", "/dev/stdin", "/etc/systemd/user/caveau.service.d/soon.conf", text=SOON)
-        shown = made.ann(f"{CAVEAU} setup -yes")
-        made.settings = dict(re.findall(r"(VAULT_\w+)=(\S+)", shown))
-        log_in, write = re.findall(rf"^  ({CAVEAU} .*)", shown, re.M)  # what she is told to do next
-        export = re.search(r"export VAULT_.*", shown)[0]
-        made.ann(f"{export}; {log_in} password=- && {write} a=hunter2", kept(shown)["Password"])
-        yield made
+    with Home(tmp_path_factory.mktemp("machines") / "home") as booted:
+        booted.run("useradd", "--create-home", "--shell", "/bin/sh", "ann")
+        booted.run("chmod", "a+x", *CAVEAU.parents, *Path(sys.executable).resolve().parents)  # if this is root's home
+        booted.run("install", "-D", "/dev/stdin", "/etc/systemd/user/caveau.service.d/soon.conf", text=SOON)
+        output = booted.ann(f"{CAVEAU} setup -yes")
+        booted.settings = dict(re.findall(r"(VAULT_\w+)=(\S+)", output))
+        log_in, write = re.findall(rf"^  ({CAVEAU} .*)", output, re.M)  # the next steps that the setup suggests
+        export = re.search(r"export VAULT_.*", output)[0]
+        booted.ann(f"{export}; {log_in} password=- && {write} a=hunter2", kept(output)["Password"])
+        yield booted
 
 
 @pytest.mark.slow
@@ -74,7 +76,7 @@ def test_a_second_setup_changes_nothing_before_an_upgrade(machine):
 
 @pytest.mark.slow
 def test_undo_keeps_the_data_until_it_is_told_otherwise(machine):
-    """The last test of this machine."""
+    """This must be the last test that uses this machine."""
     machine.run("runuser", "-u", "ann", "--", CAVEAU, "setup", "-undo", "-yes", HOME="/home/ann")  # as with sudo -u
     assert machine.ann("systemctl --user is-active caveau || true") == "inactive\n"
     machine.ann("test -s .config/caveau/unseal.key -a -s .local/share/caveau/data/node-id")

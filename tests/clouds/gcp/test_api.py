@@ -1,4 +1,4 @@
-"""With which credentials Google Cloud is asked."""
+"""Which credentials are used for requests to Google Cloud."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from caveau.tests.storage.seals.keepers import serving
 TOKEN = {"access_token": "ya29.x", "expires_in": 3599}
 
 
-def google(asked: Asked, *, allowed: bool = True, **how: str) -> Google:
-    return Google(GoogleConfig(), FakeClock(), asked, server_credentials=allowed, **how)
+def google(http: Asked, *, allowed: bool = True, **options: str) -> Google:
+    return Google(GoogleConfig(), FakeClock(), http, server_credentials=allowed, **options)
 
 
 async def test_only_who_names_the_metadata_service_asks_it():
-    asked = Asked({"computeMetadata": TOKEN, "iam.googleapis.com": {}})
+    http = Asked({"computeMetadata": TOKEN, "iam.googleapis.com": {}})
     with pytest.raises(InvalidRequest, match="there are no credentials for Google Cloud"):
-        await google(asked).ask("GET", "iam", "/v1/x")
-    assert not asked.seen
-    await google(asked, metadata="metadata.google.internal").ask("GET", "iam", "/v1/x")
-    (_, first, _), (_, _, headers) = asked.seen
+        await google(http).ask("GET", "iam", "/v1/x")
+    assert not http.seen
+    await google(http, metadata="metadata.google.internal").ask("GET", "iam", "/v1/x")
+    (_, first, _), (_, _, headers) = http.seen
     assert first.startswith("http://metadata.google.internal/computeMetadata/v1/")
     assert headers["Authorization"] == "Bearer ya29.x"
 
@@ -35,7 +35,7 @@ async def test_only_who_names_the_metadata_service_asks_it():
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["GOOGLE_APPLICATION_CREDENTIALS", "gcloud"])
 def test_workload_identity_federation(place, tmp_path, monkeypatch):
-    """Google's own library knows what to do with such a file."""
+    """Google's library handles such a credentials file."""
     forms = []
 
     def sts(request, body):
@@ -43,33 +43,33 @@ def test_workload_identity_federation(place, tmp_path, monkeypatch):
         return {"access_token": "federated", "issued_token_type": "t", "token_type": "Bearer", "expires_in": 3600}
 
     with serving(sts) as address:
-        found = {
+        config = {
             "type": "external_account", "audience": "//iam.googleapis.com/pool", "token_url": f"http://{address}/token",
             "subject_token_type": "urn:ietf:params:oauth:token-type:jwt",
             "credential_source": {"file": str(tmp_path / "subject")},
         }  # fmt: skip
         (tmp_path / "subject").write_text("of the pod")
         file = tmp_path / "application_default_credentials.json"
-        file.write_text(json.dumps(found))
+        file.write_text(json.dumps(config))
         monkeypatch.setenv("GOOGLE_CLOUD_PROJECT", "house")
         monkeypatch.setenv(*(("CLOUDSDK_CONFIG", str(tmp_path)) if place == "gcloud" else (place, str(file))))
-        asked = Asked({"iam.googleapis.com": {}})
+        http = Asked({"iam.googleapis.com": {}})
         for _ in range(2):
-            used = google(asked)
+            client = google(http)
             for _ in range(2):
-                asyncio.run(used.ask("GET", "iam", "/v1/x"))
-    assert [headers["Authorization"] for _, _, headers in asked.seen] == ["Bearer federated"] * 4
+                asyncio.run(client.ask("GET", "iam", "/v1/x"))
+    assert [headers["Authorization"] for _, _, headers in http.seen] == ["Bearer federated"] * 4
     assert [form["subject_token"] for form in forms] == [["of the pod"]] * 2
     with pytest.raises(InvalidRequest, match="outside the root namespace"):
-        asyncio.run(google(asked, allowed=False).ask("GET", "iam", "/v1/x"))
+        asyncio.run(google(http, allowed=False).ask("GET", "iam", "/v1/x"))
 
 
 async def test_what_has_priority_over_the_file_of_gcloud(tmp_path, monkeypatch):
-    """For a mount, the metadata service that the environment names. Google's tools prefer the file, and so do seals."""
+    """A mount prefers a metadata service that the environment names. Google's tools and seals prefer the file."""
     await asyncio.to_thread((tmp_path / "application_default_credentials.json").write_text, "{}")
     monkeypatch.setenv("CLOUDSDK_CONFIG", str(tmp_path))
     monkeypatch.setenv("GCE_METADATA_HOST", "metadata")
-    await google(asked := Asked({"http://metadata/": TOKEN, "iam.googleapis.com": {}})).ask("GET", "iam", "/v1/x")
-    assert len(asked.seen) == 2
+    await google(http := Asked({"http://metadata/": TOKEN, "iam.googleapis.com": {}})).ask("GET", "iam", "/v1/x")
+    assert len(http.seen) == 2
     with pytest.raises(InvalidRequest, match="must be the JSON key of a service account"):
-        await google(asked, metadata="metadata.google.internal").ask("GET", "iam", "/v1/x")
+        await google(http, metadata="metadata.google.internal").ask("GET", "iam", "/v1/x")
