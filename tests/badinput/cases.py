@@ -1,4 +1,4 @@
-"""The page of bad requests: what each is, what Caveau must answer and what OpenBao 2.7.2 answers."""
+"""Tables of malformed requests, with the status codes that Caveau must return and that OpenBao 2.7.2 returns."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from .wire import CLOSED, Request
 
 Status = int | tuple[int, ...]
 ONLY_CAVEAU = pytest.mark.parametrize("product", ["caveau"], indirect=True)
-"""For what OpenBao does not promise."""
+"""Marks tests of behaviour that OpenBao does not guarantee."""
 MERGE_PATCH = ("Content-Type", "application/merge-patch+json")
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """`caveau` and `bao`: the statuses allowed. OpenBao's is Caveau's unless it differs."""
+    """A malformed request with the status codes allowed for Caveau and for OpenBao. `bao` defaults to `caveau`."""
 
     name: str
     request: Request
@@ -31,7 +31,7 @@ class Case:
 
 
 def post(target: str, body: object, **headers: str) -> Request:
-    """A POST of `body`, as it is when bytes, else as JSON."""
+    """Build a POST request. `body` is sent unchanged if it is bytes, and as JSON otherwise."""
     raw = body if isinstance(body, bytes) else json.dumps(body).encode()
     return Request("POST", f"/v1/{target}", raw, tuple((k.replace("_", "-"), v) for k, v in headers.items()))
 
@@ -41,14 +41,17 @@ def get(target: str | bytes, *headers: tuple[str, str | bytes], token: bool = Tr
 
 
 def head(text: bytes, body: bytes = b"") -> Request:
+    """Build a request from a raw request line and headers, converting LF to CRLF."""
     return Request(head=text.replace(b"\n", b"\r\n"), body=body)
 
 
 def kv(body: bytes) -> Request:
+    """Build a KV v2 write with the given raw body."""
     return post("secret/data/badinput", body)
 
 
 def value(text: bytes) -> Request:
+    """Build a KV v2 write whose only value is the raw JSON `text`."""
     return kv(b'{"data": {"a": ' + text + b"}}")
 
 
@@ -154,7 +157,7 @@ PATCHES = (
 def fields(
     target: str, name: str, *values: object, caveau: Status = 400, bao: Status | None = None
 ) -> tuple[Case, ...]:
-    """One case for each value of one parameter."""
+    """Build one case for each of the given values of the parameter `name`."""
     return tuple(Case(f"{target} {name}={json.dumps(v)[:40]}", post(target, {name: v}), caveau, bao) for v in values)
 
 
@@ -165,10 +168,10 @@ PARAMETERS = (
     *fields("sys/policies/acl/bad", "policy", {"a": 1}, ["x"], True),
     *fields("sys/mounts/bad", "type", {"a": 1}, [], 5),
     *fields("auth/token/lookup", "token", {"a": 1}, ["x", "y"], caveau=(400, 403), bao=403),
-    # A whole number
+    # An integer
     *fields("secret/config", "max_versions", "x", {}, [1, 2], HUGE, 1.5),
     *fields("auth/token/create", "num_uses", "x", {}, [1], HUGE, -1),
-    # Yes or no
+    # A boolean
     *fields("secret/config", "cas_required", "maybe", {}, [True, False]),
     *fields("auth/token/create", "renewable", "maybe", {}),
     # A duration
@@ -227,7 +230,7 @@ PARAMETERS = (
     Case("?sealedcode= no number", get("/v1/sys/health?sealedcode=abc"), 400),
     Case("?activecode= no status", get("/v1/sys/health?activecode=99999"), 400, CLOSED),
     Case("?activecode= below zero", get("/v1/sys/health?activecode=-1"), 400, CLOSED),
-    # The keys of the house
+    # Initialization, rekey and root token generation
     *(
         Case(
             f"init with shares={json.dumps(s)} threshold={json.dumps(t)}",
@@ -382,7 +385,7 @@ def header(name: str, text: str | bytes, target: str = "/v1/auth/token/lookup-se
     return get(target, (name, text), token=token)
 
 
-_NOWHERE = (200, 404)  # a server that has never had a namespace ignores the header, as Vault does
+_NOWHERE = (200, 404)  # Like Vault, a server that has never had a namespace ignores the header.
 HEADERS = (
     *(
         Case(f"X-Vault-Wrap-TTL: {text[:20]}", header("X-Vault-Wrap-TTL", text), 400)

@@ -1,4 +1,4 @@
-"""A live server for bad input, and the check after every test that it took no harm."""
+"""Fixtures that provide a running server for bad input and check after each test that it is still healthy."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .wire import Request, exchange
 
 @pytest.fixture(scope="session", params=PRODUCTS)
 def product(request: pytest.FixtureRequest) -> str:
-    """Whom the case is tried on. OpenBao's answers are in the tables too, and held against the real one."""
+    """The product under test. The tables also list OpenBao's statuses, which are checked against a real OpenBao."""
     name: str = request.param
     return name
 
@@ -24,14 +24,14 @@ def _dev_server(product: str) -> Iterator[Server]:
     start = {"caveau": caveau_server, "bao": bao_server}[product]
     with start() as server:
         yield server
-        if product == "caveau":  # what a client does wrong is no error of the server's
-            _, found, first = server.log.read_text(errors="replace").partition("Traceback")
-            assert not found, first[:2000]
+        if product == "caveau":  # A client error must not be logged as a server exception.
+            _, marker, traceback = server.log.read_text(errors="replace").partition("Traceback")
+            assert not marker, traceback[:2000]
 
 
 @pytest.fixture
 def live(_dev_server: Server) -> Iterator[Server]:
-    """A dev server with the root token `root`; it must still answer when the test is over."""
+    """A dev server with the root token `root`. It must still be healthy after the test."""
     yield _dev_server
     health = exchange(_dev_server, [Request(target="/v1/sys/health").render(_dev_server)])
     assert health.status == 200
@@ -39,7 +39,7 @@ def live(_dev_server: Server) -> Iterator[Server]:
 
 @pytest.fixture(scope="session")
 def sealed(product: str) -> Iterator[Server]:
-    """A server that was initialised with three keys of which two unseal it, and is sealed."""
+    """A sealed server that was initialised with three key shares and a threshold of two."""
     start = {"caveau": caveau_server_sealed, "bao": bao_server_sealed}[product]
     with start() as server:
         client = hvac.Client(url=server.address, token="")

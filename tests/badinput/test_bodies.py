@@ -1,4 +1,4 @@
-"""Bodies over the limit are refused while they arrive, and numbers are kept exactly or refused."""
+"""Oversized bodies are rejected while they arrive, and numbers are either stored exactly or rejected."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from .wire import CLOSED, Peak, Request, exchange
 
 MIB = 2**20
 LIMIT = 32 * MIB
-"""`max_request_size`, as it is by default."""
+"""The default `max_request_size`."""
 SOCKETS = sum(int(Path(f"/proc/sys/net/ipv4/tcp_{name}mem").read_text().split()[-1]) for name in "rw")
-"""What the kernel's buffers of both ends may hold when the server has stopped reading."""
+"""The bytes that the kernel's send and receive buffers can hold after the server stops reading."""
 BLOCK = 64 * 1024
 
 
@@ -28,7 +28,7 @@ def head(server: Server, framing: str) -> bytes:
 
 
 def announced(server: Server, size: int) -> Iterator[bytes]:
-    """A JSON body of `size` bytes under a Content-Length."""
+    """Yield a request with a JSON body of `size` bytes and a Content-Length header."""
     start, end = b'{"data": {"a": "', b'"}}'
     yield head(server, f"Content-Length: {size}") + start
     filler = size - len(start) - len(end)
@@ -38,7 +38,7 @@ def announced(server: Server, size: int) -> Iterator[bytes]:
 
 
 def chunked(server: Server, size: int) -> Iterator[bytes]:
-    """The same in chunks, so that the server learns the size only by reading."""
+    """Yield a request with a chunked JSON body of about `size` bytes, whose size the server learns only by reading."""
     yield head(server, "Transfer-Encoding: chunked")
     yield b'10\r\n{"data": {"a": "\r\n'
     for _ in range(size // BLOCK):
@@ -51,21 +51,22 @@ def test_100_mb_are_refused_without_being_read(
     live: Server, framing: Callable[[Server, int], Iterator[bytes]], product: str
 ) -> None:
     with Peak(live.pid) as peak:
-        answer = exchange(live, framing(live, 100 * MIB))
-    assert answer.status in (413, CLOSED)  # a client that still sends may see the end before the answer
-    assert answer.sent < min(LIMIT + SOCKETS, 100 * MIB)
+        response = exchange(live, framing(live, 100 * MIB))
+    # A client that is still sending may see the connection close before the response.
+    assert response.status in (413, CLOSED)
+    assert response.sent < min(LIMIT + SOCKETS, 100 * MIB)
     if product == "caveau":
         assert peak.grown < 3 * LIMIT
 
 
 @ONLY_CAVEAU
 def test_an_announced_size_is_refused_before_the_body(live: Server) -> None:
-    answer = exchange(live, [head(live, f"Content-Length: {100 * MIB}"), b"{"])
-    assert answer.status == 413
-    assert json.loads(answer.body)["errors"]
+    response = exchange(live, [head(live, f"Content-Length: {100 * MIB}"), b"{"])
+    assert response.status == 413
+    assert json.loads(response.body)["errors"]
 
 
-@ONLY_CAVEAU  # OpenBao turns whole numbers in KV version 2 into floats
+@ONLY_CAVEAU  # OpenBao converts integers to floats in KV v2.
 @pytest.mark.parametrize("number", [2**53 + 1, -(2**63), 2**64, 10**30, 12345678901234567890123])
 def test_a_whole_number_is_kept_exactly_or_refused(live: Server, number: int) -> None:
     written = exchange(live, [kv(b'{"data": {"n": %d}}' % number).render(live)])

@@ -1,4 +1,4 @@
-"""Clients that misuse the connection itself: slow ones, ones that vanish, ones that send everything at once."""
+"""Tests with clients that misuse the connection: slow clients, abrupt disconnects and pipelined requests."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from .wire import CLOSED, connect, read_answer
 
 HEADER_LIMIT_S, READ_LIMIT_S, IDLE_LIMIT_S = 1, 2, 2
 CUT_SHORT = {"caveau": (CLOSED, 400, 408), "bao": (500,)}
-"""The answers to a body that never ends."""
+"""The allowed statuses for a request whose body is never completed."""
 PATIENCE_S = 60
-"""When a limit has certainly passed, on a busy machine too."""
+"""Long enough for every timeout to expire, even on a busy machine."""
 
 LIMITS = f"""  http_read_header_timeout = "{HEADER_LIMIT_S}s"
   http_read_timeout = "{READ_LIMIT_S}s"
@@ -30,7 +30,7 @@ HEALTH = b"GET /v1/sys/seal-status HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 @pytest.fixture(scope="module")
 def impatient(product: str) -> Iterator[Server]:
-    """A server (never initialised) whose listener gives up soon."""
+    """An uninitialised server whose listener has short timeouts."""
     start, config = {"caveau": (caveau_server_sealed, CAVEAU_CONFIG), "bao": (bao_server_sealed, BAO_CONFIG)}[product]
     with start(config.replace("  tls_disable = true\n", "  tls_disable = true\n" + LIMITS)) as server:
         yield server
@@ -43,15 +43,17 @@ def answers(server: Server) -> bool:
 
 
 def drip(connection: socket.socket, first: bytes) -> float:
-    """Send `first`, then one byte every 50 ms; seconds until the server answered or closed."""
-    began = time.monotonic()
+    """Send `first`, then one byte every 50 ms. Return the seconds until the server responded or closed the
+    connection.
+    """
+    start = time.monotonic()
     with contextlib.suppress(ConnectionError):
         connection.sendall(first)
-        while time.monotonic() - began < PATIENCE_S + 1:
+        while time.monotonic() - start < PATIENCE_S + 1:
             if select.select([connection], [], [], 0.05)[0]:
                 break
             connection.sendall(b"x")
-    return time.monotonic() - began
+    return time.monotonic() - start
 
 
 @pytest.mark.slow
@@ -128,9 +130,9 @@ def test_requests_in_a_row_are_answered_in_a_row(live: Server) -> None:
         connection.sendall(HEALTH * count)
         received = b""
         while received.count(b"HTTP/1.1 200 ") < count or not received.endswith(b"\n"):
-            piece = connection.recv(2**16)
-            assert piece
-            received += piece
+            chunk = connection.recv(2**16)
+            assert chunk
+            received += chunk
     assert received.count(b"HTTP/1.1 ") == count
 
 
@@ -139,13 +141,13 @@ def test_garbage_after_a_request_is_refused_and_ends_the_connection(live: Server
         connection.sendall(HEALTH + b"\x00\x01 garbage \xff\r\n\r\n" + HEALTH)
         received = b""
         with contextlib.suppress(ConnectionResetError):
-            while piece := connection.recv(2**16):
-                received += piece
+            while chunk := connection.recv(2**16):
+                received += chunk
     assert received.count(b"HTTP/1.1 200 ") <= 1
     assert b"HTTP/1.1 5" not in received
 
 
-@ONLY_CAVEAU  # Go lets the chunks win, as the RFC permits, and goes on with the connection
+@ONLY_CAVEAU  # Go gives chunked encoding precedence, as the RFC permits, and keeps the connection open.
 def test_a_hidden_second_request_is_not_served(live: Server) -> None:
     """Request smuggling: the two framings disagree about where the first request ends (RFC 9112 section 6.3)."""
     hidden = b"GET /v1/secret/smuggled HTTP/1.1\r\nHost: localhost\r\nX-Vault-Token: root\r\n\r\n"
@@ -157,6 +159,6 @@ def test_a_hidden_second_request_is_not_served(live: Server) -> None:
         connection.shutdown(socket.SHUT_WR)
         received = b""
         with contextlib.suppress(ConnectionResetError):
-            while piece := connection.recv(2**16):
-                received += piece
+            while chunk := connection.recv(2**16):
+                received += chunk
     assert received.count(b"HTTP/1.1 ") <= 1

@@ -1,4 +1,4 @@
-"""Bad requests are refused with a status that says so, never with a server error, and do no harm."""
+"""Malformed requests are rejected with an appropriate status, never with a server error, and do no harm."""
 
 from __future__ import annotations
 
@@ -13,20 +13,23 @@ from .wire import Answer, Peak, exchange
 
 MIB = 2**20
 ROOM = 200 * MIB
-"""How far one bad request may lift the server's memory."""
+"""The most that one malformed request may increase the server's memory use."""
 
 
 def try_(case: Case, server: Server, product: str) -> Answer:
+    """Send the request of `case`, check its status and, for Caveau, its memory growth and error format. Return the
+    response.
+    """
     method = case.request.method if isinstance(case.request.method, str) else "GET"
     with Peak(server.pid) as peak:
-        answer = exchange(server, [case.request.render(server)], method)
-    assert answer.status in case.allowed(product), answer
+        response = exchange(server, [case.request.render(server)], method)
+    assert response.status in case.allowed(product), response
     if product == "caveau":
         assert peak.grown < ROOM
-        assert b"Traceback" not in answer.body
-        if answer.status >= 400 and answer.body and "json" in answer.headers.get("content-type", ""):
-            assert isinstance(json.loads(answer.body)["errors"], list)
-    return answer
+        assert b"Traceback" not in response.body
+        if response.status >= 400 and response.body and "json" in response.headers.get("content-type", ""):
+            assert isinstance(json.loads(response.body)["errors"], list)
+    return response
 
 
 @pytest.mark.parametrize(
@@ -38,8 +41,8 @@ def try_(case: Case, server: Server, product: str) -> Answer:
     ],
 )
 def test_refused(case: Case, live: Server, product: str) -> None:
-    answer = try_(case, live, product)
-    assert "x-injected" not in answer.headers
+    response = try_(case, live, product)
+    assert "x-injected" not in response.headers
 
 
 @pytest.mark.parametrize("case", [pytest.param(case, id=case.name) for case in cases.SEALED])

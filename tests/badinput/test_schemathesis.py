@@ -1,6 +1,6 @@
-"""Every operation of the served OpenAPI document, with input that fits its schema and input that does not.
+"""Fuzzes every operation in the server's OpenAPI document with schema-valid and schema-invalid input.
 
-Bounded so that CI can run it; CAVEAU_FUZZ_EXAMPLES=200 looks further, and at other input every time.
+The default run is small enough for CI. CAVEAU_FUZZ_EXAMPLES=200 tries more examples, with different input on each run.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ LEFT_OUT = {
 
 
 def connected(server: Server) -> requests.Session:
-    """A session with the root token."""
+    """Return an HTTP session that sends the root token."""
     session = requests.Session()
-    session.trust_env = False  # it would look for a proxy before each request
+    session.trust_env = False  # Otherwise it looks up proxy settings before each request.
     session.headers["X-Vault-Token"] = server.token
     return session
 
 
 def alive(server: Server, session: requests.Session) -> bool:
-    """Whether the server still answers and knows the root token."""
+    """Return whether the server still responds and accepts the root token."""
     try:
         return session.get(f"{server.address}/v1/auth/token/lookup-self", timeout=30).ok
     except requests.RequestException:
@@ -54,8 +54,8 @@ def alive(server: Server, session: requests.Session) -> bool:
 
 
 def complaints(operation: APIOperation, server: Server, session: requests.Session, mode: GenerationMode) -> list[str]:
-    """Try one operation; the requests that the server answered with an error of its own, or not at all."""
-    found: dict[int, str] = {}
+    """Fuzz one operation and return reports of requests that got a 5xx response or none, one for each status."""
+    reports: dict[int, str] = {}
 
     @given(case=operation.as_strategy(generation_mode=mode))
     @settings(
@@ -69,17 +69,17 @@ def complaints(operation: APIOperation, server: Server, session: requests.Sessio
         try:
             response = case.call(f"{server.address}/v1", session, timeout=30)
         except requests.RequestException as error:
-            found.setdefault(0, f"{operation.label}: {error!r}")
+            reports.setdefault(0, f"{operation.label}: {error!r}")
             return
         if response.status_code >= 500:
             report = f"{operation.label}: {response.status_code} {response.text[:200]}{case.as_curl_command()[:400]}"
-            found.setdefault(response.status_code, report)
+            reports.setdefault(response.status_code, report)
 
     if "CAVEAU_FUZZ_EXAMPLES" not in os.environ:
         seed(operation.label)(try_)  # quicker than ``derandomize``, which parses the function anew each time
-    with suppress(Unsatisfiable, SkipTest):  # nothing can be wrong about what takes anything
+    with suppress(Unsatisfiable, SkipTest):  # An operation that accepts anything has no invalid input.
         try_()
-    return list(found.values())
+    return list(reports.values())
 
 
 @pytest.mark.slow
@@ -93,9 +93,10 @@ def test_no_operation_answers_with_a_server_error(mode: GenerationMode) -> None:
         document = session.get(f"{server.address}/v1/sys/internal/specs/openapi", timeout=30)
         schema = schemathesis.openapi.from_dict(document.json())
         schema.config.output.sanitization.update(enabled=False)  # a report must be repeatable; there are no secrets
-        # One mode alone: else it looks long for wrong input to an operation that takes anything.
+        # Restrict generation to one mode, or it spends a long time seeking invalid input for operations that accept
+        # anything.
         schema.config.generation.update(modes=[mode])
-        operations = [found.ok() for found in schema.get_all_operations()]
+        operations = [result.ok() for result in schema.get_all_operations()]
         assert len(operations) > 50
         for operation in operations:
             if operation.path in LEFT_OUT:

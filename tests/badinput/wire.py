@@ -1,4 +1,4 @@
-"""HTTP/1.1 as bytes on a socket: requests that no client library would agree to send."""
+"""A raw-socket HTTP/1.1 client, for requests that client libraries would not send."""
 
 from __future__ import annotations
 
@@ -13,12 +13,14 @@ from typing import Self
 from ..peers import Server
 
 CLOSED = 0
-"""The status of an answer that never came: the server closed the connection."""
+"""The pseudo-status for a connection that the server closed without a response."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request. `head` replaces everything up to the body, with `$TOKEN` for the root token."""
+    """A raw HTTP request. If set, `head` replaces the request line and headers, and `$TOKEN` in it becomes the root
+    token.
+    """
 
     method: str | bytes = "GET"
     target: str | bytes = "/v1/secret/data/x"
@@ -28,6 +30,7 @@ class Request:
     token: bool = True
 
     def render(self, server: Server) -> bytes:
+        """Serialize the request for `server`."""
         token = server.token.encode()
         if self.head is not None:
             return self.head.replace(b"$TOKEN", token) + (self.body or b"")
@@ -42,7 +45,7 @@ class Request:
 
 @dataclass(slots=True)
 class Answer:
-    """What came back; `sent` is how many bytes went out before it did."""
+    """An HTTP response. `sent` is the number of request bytes that were sent before it arrived."""
 
     status: int
     headers: dict[str, str] = field(default_factory=dict)
@@ -50,21 +53,21 @@ class Answer:
     sent: int = 0
 
 
-def exchange(server: Server, pieces: Iterable[bytes], method: str = "GET", timeout: float = 120) -> Answer:
-    """Send the pieces until they end or the server answers, and read one answer."""
+def exchange(server: Server, chunks: Iterable[bytes], method: str = "GET", timeout: float = 120) -> Answer:
+    """Send `chunks` until they are exhausted or the server responds, then read one response."""
     sent = 0
     with connect(server, timeout) as connection:
         try:
-            for piece in pieces:
+            for chunk in chunks:
                 if select.select([connection], [], [], 0)[0]:
                     break
-                connection.sendall(piece)
-                sent += len(piece)
+                connection.sendall(chunk)
+                sent += len(chunk)
         except (BrokenPipeError, ConnectionResetError):
-            pass  # it may have answered before it closed
-        answer = read_answer(connection, method)
-    answer.sent = sent
-    return answer
+            pass  # The server may have responded before it closed the connection.
+        response = read_answer(connection, method)
+    response.sent = sent
+    return response
 
 
 def connect(server: Server, timeout: float = 120) -> socket.socket:
@@ -73,6 +76,7 @@ def connect(server: Server, timeout: float = 120) -> socket.socket:
 
 
 def read_answer(connection: socket.socket, method: str = "GET") -> Answer:
+    """Read one response. Its status is CLOSED if the connection closed or the response was malformed."""
     with http.client.HTTPResponse(connection, method=method) as response:
         try:
             response.begin()
@@ -83,14 +87,14 @@ def read_answer(connection: socket.socket, method: str = "GET") -> Answer:
 
 @dataclass(slots=True)
 class Peak:
-    """The resident memory of a process, and how far it rose inside `with`, in bytes."""
+    """A context manager that measures the peak growth of a process's resident memory, in bytes."""
 
     pid: int
     grown: int = 0
     _before: int = 0
 
     def __enter__(self) -> Self:
-        Path(f"/proc/{self.pid}/clear_refs").write_text("5")  # the high-water mark starts again from now
+        Path(f"/proc/{self.pid}/clear_refs").write_text("5")  # Reset the high-water mark.
         self._before = self._read("VmRSS")
         return self
 
@@ -98,6 +102,7 @@ class Peak:
         self.grown = self._read("VmHWM") - self._before
 
     def _read(self, name: str) -> int:
+        """Return a memory field of /proc/PID/status in bytes."""
         for line in Path(f"/proc/{self.pid}/status").read_text().splitlines():
             if line.startswith(name + ":"):
                 return int(line.split()[1]) * 1024

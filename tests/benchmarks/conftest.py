@@ -5,4 +5,6 @@ import pytest
 
 @pytest.fixture(autouse=True)
 def _loop_never_blocks() -> None:
-    """A benchmark may: nobody else waits for its loop while it starts a process or writes a file."""
+    """Disable the check for a blocked event loop: nothing else waits on a benchmark's loop while it does blocking
+    I/O.
+    """

@@ -1,4 +1,4 @@
-"""All that is done to a gigabyte is done to a little, and comes out right. How fast is the benchmark's own matter."""
+"""Runs every phase of the gigabyte benchmark on a small data set and checks correctness, not speed."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ PROGRAM = Path(__file__).parents[2] / "benchmarks" / "gigabyte.py"
 @pytest.mark.long
 @pytest.mark.timeout(1200)
 def test_every_phase_ends_with_all_data_where_it_belongs(tmp_path: Path) -> None:
-    figures = tmp_path / "figures.json"
-    command = [sys.executable, str(PROGRAM), "--size", "4", "--dir", str(tmp_path), "--json", str(figures)]
-    done = subprocess.run(command, capture_output=True, text=True)
-    assert figures.exists(), done.stdout + done.stderr
-    phases = json.loads(figures.read_text())
+    results_file = tmp_path / "figures.json"
+    command = [sys.executable, str(PROGRAM), "--size", "4", "--dir", str(tmp_path), "--json", str(results_file)]
+    result = subprocess.run(command, capture_output=True, text=True)
+    assert results_file.exists(), result.stdout + result.stderr
+    phases = json.loads(results_file.read_text())
     assert [phase["name"] for phase in phases] == [
         "idle", "snapshot saved", "log cut", "new node", "scheduled snapshot", "restore",
         "restore into a new cluster", "restart",
     ]  # fmt: skip
     for phase in phases:
         failed = {kind: times["errors"] for kind, times in phase["times"].items() if times["errors"]}
-        assert phase["name"] == "restore" or not failed, done.stdout
-        assert max(phase["rss"].values()) < 250, done.stdout
+        assert phase["name"] == "restore" or not failed, result.stdout
+        assert max(phase["rss"].values()) < 250, result.stdout
     assert not list(tmp_path.glob("caveau-giga-*"))

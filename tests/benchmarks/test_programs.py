@@ -1,4 +1,6 @@
-"""Every benchmark can still be run. Its figures are for people, who run it on a machine with nothing else to do."""
+"""Smoke tests for the benchmark scripts. Timings are not checked, because they are meaningful only on an idle
+machine.
+"""
 
 from __future__ import annotations
 
@@ -21,20 +23,20 @@ BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 )
 def test_a_quick_run_ends_well(program: str, tmp_path: Path) -> None:
     command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--dir", str(tmp_path)]
-    done = subprocess.run(command, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = subprocess.run(command, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.mark.slow
 def test_ctrl_c_ends_the_zones_at_once(tmp_path: Path) -> None:
     command = [sys.executable, str(BENCHMARKS / "zones.py")]
-    surroundings = {**os.environ, "TMPDIR": str(tmp_path)}
-    with subprocess.Popen(command, stderr=subprocess.PIPE, env=surroundings, start_new_session=True) as zones:
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, stderr=subprocess.PIPE, env=environment, start_new_session=True) as zones:
         until(lambda: zones.poll() is not None or list(tmp_path.glob("*/n1/data")))  # the second node is starting
         os.killpg(zones.pid, signal.SIGINT)
         try:
-            _, shown = zones.communicate(timeout=60)
+            _, stderr = zones.communicate(timeout=60)
         finally:
             zones.kill()
-    assert (zones.returncode, shown) == (130, b"")
+    assert (zones.returncode, stderr) == (130, b"")
     assert list(tmp_path.iterdir()) == []

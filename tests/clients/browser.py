@@ -1,4 +1,4 @@
-"""A real browser without a window, driven through the WebDriver protocol (W3C). It reaches nothing but loopback."""
+"""A headless browser driven through the W3C WebDriver protocol. It can reach only the loopback address."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from ..databases import running
 from ..peers import free_port
 
 SECONDS = 120
-_PROGRAM = Path("/usr/lib/chromium/chromium-headless-shell")  # the one in bin is a script, which would end alone
+# The one in bin/ is a wrapper script; stopping it would leave Chromium running.
+_PROGRAM = Path("/usr/lib/chromium/chromium-headless-shell")
 KEYS = {"Tab": "\ue004", "Enter": "\ue007", "Escape": "\ue00c", "Up": "\ue013", "Down": "\ue015", "End": "\ue010"}
 _SELECT_ALL, _DELETE = "\ue009a\ue000", "\ue017"  # Ctrl+A, and the key Delete
 
@@ -34,13 +35,13 @@ _FOR_A_MOMENT = ("stale element", "element click intercepted", "element not inte
 
 
 def _field(label: str) -> str:
-    """The XPath of the field with this label."""
-    said = json.dumps(label)
-    return f"//*[@id=//label[normalize-space(.)={said}]/@for or @aria-label={said}]"
+    """Return the XPath of the form field with this label."""
+    quoted = json.dumps(label)
+    return f"//*[@id=//label[normalize-space(.)={quoted}]/@for or @aria-label={quoted}]"
 
 
 class Browser:
-    """Texts in the methods are what a person reads on the page, or hears: of buttons, links and labels."""
+    """A WebDriver session. Methods locate buttons, links and fields by their visible text or accessible label."""
 
     def __init__(self, session: str) -> None:
         self._session = session
@@ -49,35 +50,36 @@ class Browser:
         _call("POST", f"{self._session}/url", {"url": address})
 
     def forget(self) -> None:
-        """Delete the cookies of the site that is open."""
+        """Delete the cookies of the current site."""
         _call("DELETE", f"{self._session}/cookie")
 
     def run(self, script: str, *arguments: Any) -> Any:
-        """Run a script that returns a value, or a promise of one."""
+        """Run JavaScript in the page and return its result, awaiting it if it is a promise."""
         wrapped = f"(async function () {{ {script} }})(...arguments).then(arguments[arguments.length - 1])"
         return _call("POST", f"{self._session}/execute/async", {"script": wrapped, "args": arguments})
 
     @property
     def text(self) -> str:
         script = {"script": "return document.body?.innerText ?? ''", "args": []}
-        found: str = _call("POST", f"{self._session}/execute/sync", script)
-        return found
+        text: str = _call("POST", f"{self._session}/execute/sync", script)
+        return text
 
     def sees(self, text: str) -> None:
         """Wait until the page contains a text."""
         until(lambda: text in self.text, problem=lambda: f"{text!r} is not on the page:\n{self.text}")
 
     def click(self, text: str) -> None:
+        """Click the button or link with this text."""
         # A link in a list also has facts below its name, which is in <strong>.
-        said = json.dumps(text, ensure_ascii=False)
-        named = f"normalize-space(.)={said} or normalize-space(.//strong)={said} or @aria-label={said}"
+        quoted = json.dumps(text, ensure_ascii=False)
+        named = f"normalize-space(.)={quoted} or normalize-space(.//strong)={quoted} or @aria-label={quoted}"
         self._use("click", {}, f"//*[self::button or self::a][{named}]")
 
     def fill(self, label: str, text: str, place: int = 1) -> None:
-        """Replace what is in the field with this label. ``place``: which one, if there are several.
+        """Replace the contents of the field with this label. ``position`` (from 1) chooses among several matches.
 
-        This selects the text and types, as people do. After WebDriver's own command to clear a field, a page that is
-        just being drawn again could restore the old text.
+        This selects the text and types over it, as a user does. After WebDriver's clear command, a page that is
+        re-rendering could restore the old text.
         """
         self._use("value", {"text": _SELECT_ALL + (text or _DELETE)}, _field(label), place)
 
@@ -86,62 +88,65 @@ class Browser:
         self._use("value", {"text": str(file)}, _field(label))
 
     def choose(self, option: str, within: str = "") -> None:
-        """Choose an option. ``within``: the label of its field, if several have the option."""
+        """Select an option. ``within`` is the label of its field, for when several fields have that option."""
         field = f"[../@id=//label[normalize-space(.)={json.dumps(within)}]/@for]" if within else ""
         self._use("click", {}, f"//option[normalize-space(.)={json.dumps(option)}]{field}")
 
     def press(self, *keys: str) -> None:
-        """Press keys one after the other, in whatever has the focus. Special keys are in ``KEYS``."""
+        """Press keys in sequence in the focused element. Special keys are named in ``KEYS``."""
         strokes = [{"type": kind, "value": KEYS.get(key, key)} for key in keys for kind in ("keyDown", "keyUp")]
         actions = {"actions": [{"type": "key", "id": "keyboard", "actions": strokes}]}
         _call("POST", f"{self._session}/actions", actions)
 
     def screenshot(self) -> str:
-        """What is on the screen, as a PNG in base64."""
-        taken: str = _call("GET", f"{self._session}/screenshot")
-        return taken
+        """Return a screenshot as a base64-encoded PNG."""
+        png: str = _call("GET", f"{self._session}/screenshot")
+        return png
 
     @contextlib.contextmanager
     def as_phone(self, text_size: int = 16, width: int = 390) -> Iterator[None]:
-        """Show pages as on an iPhone, except that the browser is still Chromium. ``text_size``: what its owner has set,
-        in pixels."""
+        """Emulate an iPhone's screen and user agent in Chromium. ``text_size`` is the user's font size setting in
+        pixels.
+        """
         screen = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": True}
-        usual = self.run("return navigator.userAgent")
+        user_agent = self.run("return navigator.userAgent")
         self._command("Emulation.setDeviceMetricsOverride", screen)
-        self._command("Emulation.setUserAgentOverride", {"userAgent": f"{usual} iPhone"})
+        self._command("Emulation.setUserAgentOverride", {"userAgent": f"{user_agent} iPhone"})
         self._command("Page.setFontSizes", {"fontSizes": {"standard": text_size}})
         try:
             yield
         finally:
             self._command("Page.setFontSizes", {"fontSizes": {"standard": 16}})
-            self._command("Emulation.setUserAgentOverride", {"userAgent": usual})
+            self._command("Emulation.setUserAgentOverride", {"userAgent": user_agent})
             self._command("Emulation.clearDeviceMetricsOverride", {})
 
     def allow_copying(self) -> None:
-        """Browsers with a window allow this after a click."""
+        """Grant clipboard access, which non-headless browsers grant after a click."""
         allowed = {"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]}
         self._command("Browser.grantPermissions", allowed)
 
-    def save_to(self, folder: Path) -> None:
-        """Keep the files that pages offer in this folder."""
-        self._command("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(folder)})
+    def save_to(self, directory: Path) -> None:
+        """Save downloads to this directory."""
+        self._command("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(directory)})
 
     def _command(self, name: str, parameters: dict[str, Any]) -> Any:
-        """A command of the Chrome DevTools Protocol."""
+        """Send a Chrome DevTools Protocol command and return its result."""
         return _call("POST", f"{self._session}/goog/cdp/execute", {"cmd": name, "params": parameters})
 
-    def _use(self, command: str, body: Any, xpath: str, place: int = 1) -> None:
-        """Do something with the element at this place among those that a person can use now. Waits for it, and tries
-        again if the page has just drawn it anew, or still shows something above it."""
+    def _use(self, command: str, body: Any, xpath: str, position: int = 1) -> None:
+        """Send a WebDriver command to the visible element at ``position`` (from 1) among those that match ``xpath``.
+
+        Waits for the element, and retries if it has just been re-rendered or is still covered by another element.
+        """
         problem = "there is none"
 
-        def used() -> bool:
+        def try_command() -> bool:
             nonlocal problem
             script = {"script": USABLE, "args": [xpath]}
-            all_ = _call("POST", f"{self._session}/execute/sync", script)
-            if len(all_) < place:
+            elements = _call("POST", f"{self._session}/execute/sync", script)
+            if len(elements) < position:
                 return False
-            element = next(iter(all_[place - 1].values()))
+            element = next(iter(elements[position - 1].values()))
             try:
                 _call("POST", f"{self._session}/element/{element}/{command}", body)
             except AssertionError as error:
@@ -151,19 +156,20 @@ class Browser:
                 return False
             return True
 
-        until(used, problem=lambda: f"{xpath}: {problem}:\n{self.text}")
+        until(try_command, problem=lambda: f"{xpath}: {problem}:\n{self.text}")
 
 
 def _home() -> tempfile.TemporaryDirectory[str]:
-    """A folder that Chromium may still write to for a moment after its end."""
+    """Create a temporary directory that tolerates Chromium still writing to it briefly after it is stopped."""
     return tempfile.TemporaryDirectory(prefix="caveau-browser-", ignore_cleanup_errors=True)
 
 
 @contextlib.contextmanager
 def browser(**preferences: str) -> Iterator[Browser]:
-    """Chromium without windows and menus, which takes half the processor time. Raises FileNotFoundError without it.
+    """Start the Chromium headless shell, which needs half the CPU time of the full browser, and yield a session.
 
-    ``preferences`` are its arguments, such as ``window_size="400,800"``.
+    ``preferences`` are command-line flags, such as ``window_size="400,800"``. Raises FileNotFoundError if Chromium or
+    chromedriver is not installed.
     """
     driver = shutil.which("chromedriver")
     if not _PROGRAM.exists():
@@ -181,13 +187,13 @@ def browser(**preferences: str) -> Iterator[Browser]:
         ]  # fmt: skip
         stack.enter_context(running([str(_PROGRAM), *arguments], home, debugger))
         stack.enter_context(running([driver, f"--port={port}"], home, port))
-        wanted = {
+        capabilities = {
             "goog:chromeOptions": {"debuggerAddress": f"127.0.0.1:{debugger}"},
             "timeouts": {"script": SECONDS * 1000},
         }
         sessions = f"http://127.0.0.1:{port}/session"
-        made = _call("POST", sessions, {"capabilities": {"alwaysMatch": wanted}})
-        session = f"{sessions}/{made['sessionId']}"
+        created = _call("POST", sessions, {"capabilities": {"alwaysMatch": capabilities}})
+        session = f"{sessions}/{created['sessionId']}"
         try:
             yield Browser(session)
         finally:
@@ -195,10 +201,11 @@ def browser(**preferences: str) -> Iterator[Browser]:
 
 
 def _call(verb: str, url: str, body: Any = None) -> Any:
+    """Send a WebDriver request and return its value. Raises AssertionError with the driver's message on failure."""
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=verb)
     try:
-        with urllib.request.urlopen(request, timeout=2 * SECONDS) as answer:
-            return json.load(answer)["value"]
+        with urllib.request.urlopen(request, timeout=2 * SECONDS) as response:
+            return json.load(response)["value"]
     except urllib.error.HTTPError as error:
         raise AssertionError(json.load(error)["value"]["message"]) from None

@@ -1,4 +1,4 @@
-"""Makes the pictures of the web page in the manual, and of an experiment:
+"""Generates the documentation's screenshots of the web UI and of an experiment:
 
 apt-get install fonts-inter fonts-jetbrains-mono && .venv/bin/python -m caveau.tests.clients.pictures
 """
@@ -52,22 +52,26 @@ def fill(server: Server) -> None:
             client.write_data(f"home/metadata/{name}", data={"custom_metadata": {"expires": expires}})
 
 
-def picture(page: Browser, place: str, sees: str, theme: str = "light") -> Image.Image:
-    """The page at this place, once it shows this text."""
-    page.run("location.hash = arguments[0]", f"#/{place}")
-    page.sees(sees)
+def picture(page: Browser, route: str, expected_text: str, theme: str = "light") -> Image.Image:
+    """Open a UI route, wait for ``expected_text`` and return a screenshot."""
+    page.run("location.hash = arguments[0]", f"#/{route}")
+    page.sees(expected_text)
     page.run(FONTS, theme)
     return Image.open(io.BytesIO(base64.b64decode(page.screenshot()))).convert("RGB")
 
 
-def election(page: Browser, folder: Path) -> Image.Image:
-    """The time line of the first experiment in the manual."""
+def election(page: Browser, directory: Path) -> Image.Image:
+    """Return a screenshot of the timeline of the first experiment in the documentation."""
     text = (DOCS / "experiments.md").read_text().partition("```text\n")[2].partition("```")[0]
     run = simulated(read(text), 1)
-    leads = next(turn.at for turn in run.turns if turn.node == turn.leader)
-    write(folder / "run.html", run, {})
-    page.open(f"file://{folder}/run.html")
-    page.run("document.body.style.fontFamily = 'Inter'; [view.from, view.to] = arguments", leads - 0.02, leads + 0.02)
+    elected_at = next(turn.at for turn in run.turns if turn.node == turn.leader)
+    write(directory / "run.html", run, {})
+    page.open(f"file://{directory}/run.html")
+    page.run(
+        "document.body.style.fontFamily = 'Inter'; [view.from, view.to] = arguments",
+        elected_at - 0.02,
+        elected_at + 0.02,
+    )
     page.run("choose(list.findIndex((event) => event.rule === 'lead'))")
     page.run("return new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
     return Image.open(io.BytesIO(base64.b64decode(page.screenshot()))).convert("RGB")
@@ -78,8 +82,8 @@ def save(image: Image.Image, name: str) -> None:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        config = Path(folder, "server.hcl")
+    with tempfile.TemporaryDirectory() as directory:
+        config = Path(directory, "server.hcl")
         config.write_text('keep_deleted_for = "720h"\n')
         with (
             caveau_server(f"-config={config}") as server,
@@ -92,7 +96,7 @@ def main() -> None:
             page.fill("Domain of your network", "home.lan")
             page.press("Enter")
             save(picture(page, "certificates", "Create a role"), "web-certificates.png")
-            save(election(page, Path(folder)), "experiments.png")
+            save(election(page, Path(directory)), "experiments.png")
             log_in(page, server)
             with page.as_phone():
                 start = picture(page, "start", "What is new")

@@ -1,4 +1,4 @@
-"""certbot and lego get, renew and revoke certificates of a pki mount, over each kind of challenge that they know."""
+"""certbot and lego obtain, renew and revoke certificates from a PKI mount, with each challenge type they support."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ if [ "$1" = present ]; then echo "$3" >>"$DNS/${2%.}"; else rm -f "$DNS/${2%.}";
 
 @dataclass
 class Place:
-    """A mount that serves ACME, and where clients of it run. ``address``: one of loopback that nobody else uses, which
-    the names below ``example`` have."""
+    """A PKI mount that serves ACME, and the environment in which its clients run.
+
+    ``address`` is an otherwise unused loopback address, to which the names under ``example`` resolve.
+    """
 
     root: hvac.Client
     directory: str
@@ -46,21 +48,21 @@ class Place:
             pytest.skip(f"{tool} is not installed")
         hook = {"DNS": str(self.names.folder), "EXEC_PATH": str(self.home / "hook"), "EXEC_POLLING_INTERVAL": "1"}
         environment = clean_environment(self.home) | hook
-        done = subprocess.run([tool, *map(str, args)], cwd=self.home, env=environment, capture_output=True, text=True)
-        assert done.returncode == 0, done.stdout + done.stderr
+        result = subprocess.run([tool, *map(str, args)], cwd=self.home, env=environment, capture_output=True, text=True)
+        assert result.returncode == 0, result.stdout + result.stderr
 
     def certbot(self, *args: object) -> None:
-        folders = [f"--{kind}-dir={self.home / 'certbot'}" for kind in ("config", "work", "logs")]
-        self.run("certbot", "--non-interactive", *folders, *args)
+        directory_flags = [f"--{kind}-dir={self.home / 'certbot'}" for kind in ("config", "work", "logs")]
+        self.run("certbot", "--non-interactive", *directory_flags, *args)
 
     def lego(self, *args: object) -> None:
         self.run("lego", "--server", self.directory, "--accept-tos", "--email=a@example.com", "--path=lego", *args)
 
     def certificate(self, path: str, *names: str) -> x509.Certificate:
-        """The one in a file, which has to be for these names."""
+        """Load a certificate from a file, assert that it is for exactly these DNS names, and return it."""
         certificate = x509.load_pem_x509_certificate((self.home / path).read_bytes())
-        found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        assert sorted(found.get_values_for_type(x509.DNSName)) == sorted(names)
+        alt_names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        assert sorted(alt_names.get_values_for_type(x509.DNSName)) == sorted(names)
         return certificate
 
     def revoked(self, certificate: x509.Certificate) -> bool:
@@ -112,7 +114,7 @@ def test_certbot(place: Place, kind: str) -> None:
         "http": ("--standalone", f"--http-01-address={place.address}"),
         "dns": ("--manual", "--preferred-challenges=dns", f"--manual-auth-hook={place.home / 'hook'}"),
     }[kind]
-    domains = [f"--domain={each}" for each in names]
+    domains = [f"--domain={domain}" for domain in names]
     place.certbot("certonly", *server, "--agree-tos", "--register-unsafely-without-email", *challenge, *domains)
     path = f"certbot/live/{name}/cert.pem"
     first = place.certificate(path, *names)
@@ -143,7 +145,7 @@ def test_lego(place: Place, kind: str) -> None:
 
 
 def test_networks_that_challenges_must_not_reach(place: Place) -> None:
-    """certbot answers at an address that the settings exclude."""
+    """Validation fails if certbot listens on an address that the configuration excludes."""
     place.names.host("excluded.example", place.address)
     place.root.write_data("pki/config/acme", data={"challenge_excluded_ip_ranges": place.address})
     try:
@@ -157,10 +159,10 @@ def test_networks_that_challenges_must_not_reach(place: Place) -> None:
 
 
 def test_the_role_in_the_manual(place: Place) -> None:
-    """Clients choose the type of their keys, and the role has to allow it."""
+    """Clients choose their own key type, so the documented role must allow it."""
     page = Path(caveau.__file__).with_name("docs") / "acme.md"
     (settings,) = re.findall("caveau write pki/roles/home (.*) >", page.read_text())
-    place.root.write_data("pki/roles/home", data=dict(each.split("=") for each in settings.split()))
+    place.root.write_data("pki/roles/home", data=dict(setting.split("=") for setting in settings.split()))
     server = place.directory.replace("/pki/", "/pki/roles/home/")
     place.names.host("www.home.example", place.address)
     place.certbot(
@@ -171,7 +173,7 @@ def test_the_role_in_the_manual(place: Place) -> None:
 
 
 def test_external_account_binding(place: Place) -> None:
-    """The key works as both clients decode it."""
+    """Both clients can decode and use an EAB key."""
     place.root.write_data("pki/config/acme", data={"eab_policy": "new-account-required"})
     try:
         keys = [place.root.write_data("pki/acme/new-eab")["data"] for _ in range(2)]
@@ -179,9 +181,9 @@ def test_external_account_binding(place: Place) -> None:
         eab = ("--eab", f"--kid={keys[0]['id']}", f"--hmac={keys[0]['key']}", "--email=eab@example.com")
         place.lego(*eab, "--domains=eab.example", "--http", f"--http.port={place.address}:80", "run")
         eab = (f"--eab-kid={keys[1]['id']}", f"--eab-hmac-key={keys[1]['key']}")
-        folder = f"--config-dir={place.home / 'eab'}"  # for an account of its own
+        config_flag = f"--config-dir={place.home / 'eab'}"  # Use a separate account.
         server = ("--server", place.directory, "--agree-tos", "--register-unsafely-without-email")
-        place.certbot("register", folder, *server, *eab)
+        place.certbot("register", config_flag, *server, *eab)
         assert place.root.list("pki/eab") is None  # both are used
     finally:
         place.root.write_data("pki/config/acme", data={"eab_policy": "not-required"})
@@ -215,7 +217,7 @@ listener "tcp" {{
 
 
 def test_the_listeners_of_another_server(place: Place) -> None:
-    """Caveau as a client of ACME: a server that nobody has opened yet has certificates."""
+    """As an ACME client, Caveau obtains listener certificates while it is still sealed."""
     root = x509.load_pem_x509_certificate(place.root.read("pki/cert/ca")["data"]["certificate"].encode())
     for name in ("by-tls.example", "by-http.example"):
         place.names.host(name, place.address)
@@ -226,13 +228,13 @@ def test_the_listeners_of_another_server(place: Place) -> None:
         for port, name in ((443, "by-tls.example"), (8443, "by-http.example")):
             deadline = time.monotonic() + 120
             while True:
-                shown = x509.load_pem_x509_certificate(ssl.get_server_certificate((place.address, port)).encode())
-                if shown.issuer == root.subject:
+                served = x509.load_pem_x509_certificate(ssl.get_server_certificate((place.address, port)).encode())
+                if served.issuer == root.subject:
                     break
                 assert time.monotonic() < deadline, server.log.read_text()
                 time.sleep(0.1)
-            shown.verify_directly_issued_by(root)
-            names = shown.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            served.verify_directly_issued_by(root)
+            names = served.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
             assert names.get_values_for_type(x509.DNSName) == [name]
         deadline = time.monotonic() + 120
         for expected in ("subject alternate name refused.example not allowed by this role",

@@ -1,4 +1,4 @@
-"""Servers that open by themselves, with the key in another server: Caveau by OpenBao's transit, and OpenBao by ours."""
+"""Transit auto-unseal in both directions: Caveau with OpenBao's transit engine, and OpenBao with Caveau's."""
 
 from __future__ import annotations
 
@@ -32,17 +32,17 @@ seal "transit" {
 
 
 def keeper_of(server) -> tuple[hvac.Client, str]:
-    """Its client, and a token that may use the key."""
+    """Set up a transit key for auto-unseal. Return a root client and a token that may use the key."""
     client = hvac.Client(server.address, token=server.token)
     client.sys.enable_secrets_engine("transit")
     client.secrets.transit.create_key("unseal")
     client.sys.create_or_update_policy("unseal", POLICY)
-    made = client.auth.token.create(policies=["unseal"], period="1h", no_parent=True)
-    return client, made["auth"]["client_token"]
+    response = client.auth.token.create(policies=["unseal"], period="1h", no_parent=True)
+    return client, response["auth"]["client_token"]
 
 
 def opened(server, token: str = "") -> hvac.Client:
-    """Once it has opened by itself, and leads."""
+    """Wait until the server has auto-unsealed and is active, and return a client for it."""
     client = hvac.Client(server.address, token=token)
     until(lambda: isinstance(client.sys.read_health_status(method="GET"), dict), problem=server.log.read_text)  # a 200
     return client
@@ -58,13 +58,13 @@ def test_a_server_opens_after_every_start(keeper, server, tmp_path):
         transit, token = keeper_of(other)
         config = CONFIG.replace("KEEPER", other.address).replace("TOKEN", token)
         with server_at(tmp_path, server, config) as first:
-            made = hvac.Client(first.address).sys.initialize(secret_shares=None, secret_threshold=None,
+            init_response = hvac.Client(first.address).sys.initialize(secret_shares=None, secret_threshold=None,
                                                              recovery_shares=1, recovery_threshold=1)  # fmt: skip
-            assert len(made["recovery_keys"]) == 1
-            client = opened(first, made["root_token"])
+            assert len(init_response["recovery_keys"]) == 1
+            client = opened(first, init_response["root_token"])
             client.sys.enable_secrets_engine("kv", options={"version": "1"})
             client.secrets.kv.v1.create_or_update_secret("a", {"value": "kept"}, mount_point="kv")
         transit.secrets.transit.rotate_key("unseal")
         with server_at(tmp_path, server, config) as again:
-            client = opened(again, made["root_token"])
+            client = opened(again, init_response["root_token"])
             assert client.secrets.kv.v1.read_secret("a", mount_point="kv")["data"] == {"value": "kept"}

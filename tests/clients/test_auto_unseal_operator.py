@@ -1,4 +1,4 @@
-"""The operator functions of the ``bao`` command on a server that opens by itself print what they print on OpenBao."""
+"""With auto-unseal, the ``bao operator`` commands print the same output for Caveau as for OpenBao."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ SECRET = re.compile(r"(hv)?s\.\w{20,}|\S*\d[\w+/=.-]{15,}")
 
 
 class Operator:
-    """A person with a shell and what one server told them."""
+    """Runs ``bao`` commands against one server, substituting values captured from earlier output."""
 
     def __init__(self, server: Server, home: Path) -> None:
         self.server, self.home = server, home
@@ -64,7 +64,7 @@ class Operator:
 
 
 def shape(text: str) -> list[str]:
-    """The lines, without what is different on every server."""
+    """Return the lines of ``text`` without server-specific lines, and with secrets masked."""
     lines = (re.sub(r"\s+", " ", line) for line in text.splitlines() if not line.startswith(OWN))
     return [SECRET.sub("SECRET", line) for line in lines]
 
@@ -78,18 +78,18 @@ def test_the_operator_functions_answer_as_openbaos(tmp_path):
     with server_at(homes[0], [bao_binary()], CONFIG) as bao, server_at(homes[1], CAVEAU, CONFIG) as caveau:
         operators = Operator(bao, homes[0]), Operator(caveau, homes[1])
 
-        def same(command: str, sent: str = "") -> None:
-            theirs, ours = (operator(command, sent) for operator in operators)
+        def same(command: str, stdin: str = "") -> None:
+            theirs, ours = (operator(command, stdin) for operator in operators)
             assert [command, ours.returncode, shape(ours.stdout)] == [command, theirs.returncode, shape(theirs.stdout)]
 
-        def learn(command: str, sent: str = "", **fields: str) -> None:
-            """Run it on both, and remember fields of its JSON."""
+        def learn(command: str, stdin: str = "", **fields: str) -> None:
+            """Run the command against both servers and capture fields of its JSON output."""
             for operator in operators:
-                done = operator(command, sent)
-                assert done.returncode == 0, done.stderr
-                answer = json.loads(done.stdout)
+                result = operator(command, stdin)
+                assert result.returncode == 0, result.stderr
+                response = json.loads(result.stdout)
                 for name, field in fields.items():
-                    operator.known[name] = answer[field]
+                    operator.known[name] = response[field]
 
         same("status")
         same("operator init -key-shares=1 -key-threshold=1")

@@ -1,4 +1,4 @@
-"""A cluster changes from shares to a key while it serves, and then opens by itself when all of it was killed."""
+"""A running cluster migrates from Shamir to auto-unseal, and then auto-unseals after all its nodes are killed."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_a_cluster_opens_by_itself_after_all_were_killed(tmp_path):
 
 
 def gives_key(node: Node, key: str) -> bool:
-    """Whether it is open, by this share or by itself."""
+    """Submit an unseal key share for seal migration, ignoring errors, and return whether the node is unsealed."""
     with contextlib.suppress(hvac.exceptions.VaultError):
         node.client.sys.submit_unseal_key(key, migrate=True)
     return not node.client.sys.is_sealed()

@@ -1,5 +1,4 @@
-"""The real ``bao agent`` and ``caveau agent``, with the same configuration: they render a secret and keep their token
-alive."""
+"""The real ``bao agent`` and ``caveau agent`` render a secret and renew their token, using the same configuration."""
 
 from __future__ import annotations
 
@@ -77,7 +76,7 @@ def agent(
     trusted: str = "",
     program: str = "bao",
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """A running agent in ``home``, where the files are that ``config`` names."""
+    """Run an agent in ``home``, which must contain the files that ``config`` refers to."""
     text = CONFIG.format(address=server.address, mount=mount, name=name, method=method, config=config, trusted=trusted)
     (home / "agent.hcl").write_text(text)
     with (home / "agent.log").open("wb") as log:
@@ -95,12 +94,12 @@ def agent(
             process.wait(PATIENCE)
 
 
-def until(found: Callable[[], Any], home: Path) -> Any:
-    """What ``found`` gives, once it gives something."""
+def until(condition: Callable[[], Any], home: Path) -> Any:
+    """Poll ``condition`` and return its first truthy result. On timeout, fail with the agent logs under ``home``."""
     deadline = time.monotonic() + PATIENCE
     while time.monotonic() < deadline:
         with contextlib.suppress(FileNotFoundError, Forbidden):
-            if value := found():
+            if value := condition():
                 return value
         time.sleep(0.1)
     logs = "\n".join(log.read_text()[-3000:] for log in home.rglob("agent.log"))
@@ -128,14 +127,14 @@ def test_the_agent_renders_a_secret_and_renews_its_token(
         return [(home / "token").read_text() for home in homes.values()]
 
     def renewed(times: int) -> bool:
-        """Whether both agents have renewed one token so often."""
+        """Return whether each agent has renewed a single token at least ``times`` times."""
         for program, current in zip(homes, tokens(), strict=True):
-            found = root.auth.token.lookup(current)["data"]
-            assert found["ttl"] <= MAX_TTL
-            assert found["policies"] == sorted(["default", name])
-            if last := found.get("last_renewal_time"):
+            token_info = root.auth.token.lookup(current)["data"]
+            assert token_info["ttl"] <= MAX_TTL
+            assert token_info["policies"] == sorted(["default", name])
+            if last := token_info.get("last_renewal_time"):
                 seen[program].setdefault(current, set()).add(last)
-        return all(any(len(each) >= times for each in found.values()) for found in seen.values())
+        return all(any(len(renewals) >= times for renewals in found.values()) for found in seen.values())
 
     seen: dict[str, dict[str, set[int]]] = {program: {} for program in PROGRAMS}
     with contextlib.ExitStack() as stack:
@@ -147,7 +146,8 @@ def test_the_agent_renders_a_secret_and_renews_its_token(
             until(lambda home=home: (home / "rendered").read_text() == "password=first", home)
         first = until(tokens, tmp_path)
         until(lambda: renewed(CYCLES), tmp_path)
-        until(lambda: not set(tokens()) & set(first), tmp_path)  # no renewal goes past the maximum: a new login
+        # Renewal cannot exceed the max TTL, so the agents log in again.
+        until(lambda: not set(tokens()) & set(first), tmp_path)
         root.secrets.kv.v2.create_or_update_secret(name, {"password": "second"})
         for home in homes.values():
             until(lambda home=home: (home / "rendered").read_text() == "password=second", home)
@@ -155,12 +155,16 @@ def test_the_agent_renders_a_secret_and_renews_its_token(
 
 
 def last_renewal(root: hvac.Client, home: Path) -> Any:
-    """When the agent's current token was renewed: an earlier one may have expired while other agents started."""
+    """Return when the agent's current token was last renewed. An earlier token may have expired while other agents
+    started.
+    """
     return root.auth.token.lookup((home / "token").read_text())["data"].get("last_renewal_time")
 
 
 class Restarted:
-    """A server that keeps its data and addresses. The second address has TLS and asks for certificates."""
+    """A server that keeps its data and addresses across restarts. Its second listener uses TLS and requests client
+    certificates.
+    """
 
     def __init__(self, home: Path) -> None:
         self._home, self._port, tls = home, free_port(), free_port()
@@ -174,8 +178,8 @@ class Restarted:
         with server_at(self._home, CAVEAU, self._config, self._port) as server:
             client = hvac.Client(server.address)
             if not self._keys:
-                made = client.sys.initialize(1, 1)
-                self._keys, self._token = made["keys"], made["root_token"]
+                init_response = client.sys.initialize(1, 1)
+                self._keys, self._token = init_response["keys"], init_response["root_token"]
             client.sys.submit_unseal_keys(self._keys)
             client.token = self._token
             until(lambda: client.sys.read_health_status(method="GET")["initialized"], self._home)
@@ -205,14 +209,14 @@ MACHINE = """name = "machine"
 
 
 def test_agents_of_pods_jobs_and_machines_outlive_their_tokens_and_a_restart(tmp_path: Path) -> None:
-    made = Restarted(tmp_path)
+    restartable = Restarted(tmp_path)
     write_certificates(tmp_path)
     with contextlib.ExitStack() as stack:
         api = stack.enter_context(kubernetes_api())
         (tmp_path / "pod-token").write_text(api.token("shop", "web"))
         (tmp_path / "job-token").write_text(token())
         agents: dict[tuple[str, str], Path] = {}
-        with made.running() as (server, root):
+        with restartable.running() as (server, root):
             root.sys.enable_secrets_engine("kv", path="secret", options={"version": "2"})
             root.sys.create_or_update_policy("app", 'path "secret/data/app" { capabilities = ["read"] }')
             root.secrets.kv.v2.create_or_update_secret("app", {"password": "first"})
@@ -226,7 +230,7 @@ def test_agents_of_pods_jobs_and_machines_outlive_their_tokens_and_a_restart(tmp
             root.write("auth/jwt/role/job", role_type="jwt", user_claim="sub", bound_audiences="vault", **short)
             root.write("auth/cert/certs/machine", certificate=CA.pem, **short)
             for program, (method, config, address) in itertools.product(PROGRAMS, (
-                ("kubernetes", POD, server.address), ("jwt", JOB, server.address), ("cert", MACHINE, made.safe),
+                ("kubernetes", POD, server.address), ("jwt", JOB, server.address), ("cert", MACHINE, restartable.safe),
             )):  # fmt: skip
                 agents[program, method] = home = tmp_path / f"{program}-{method}"
                 home.mkdir()
@@ -236,9 +240,9 @@ def test_agents_of_pods_jobs_and_machines_outlive_their_tokens_and_a_restart(tmp
             for home in first:
                 until(lambda home=home: (home / "rendered").read_text() == "password=first", home)
                 until(lambda home=home: last_renewal(root, home), home)
-            for home, text in first.items():  # no renewal goes past the maximum: a new login
+            for home, text in first.items():  # Renewal cannot exceed the max TTL, so the agents log in again.
                 until(lambda home=home, text=text: (home / "token").read_text() != text, home)
-        with made.running() as (_, root):
+        with restartable.running() as (_, root):
             root.secrets.kv.v2.create_or_update_secret("app", {"password": "second"})
             for home in agents.values():
                 until(lambda home=home: (home / "rendered").read_text() == "password=second", home)

@@ -1,4 +1,6 @@
-"""The real ``bao agent`` and ``caveau agent`` keep the user of a database fresh in a file, over several lifetimes."""
+"""The real ``bao agent`` and ``caveau agent`` keep dynamic database credentials in a file valid across several
+leases.
+"""
 
 from __future__ import annotations
 

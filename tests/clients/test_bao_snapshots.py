@@ -37,7 +37,7 @@ Connect = Callable[[Server], hvac.Client]
 
 @pytest.fixture
 def connect() -> Iterator[Connect]:
-    """hvac at a server, closed at the end."""
+    """A factory for hvac clients, which are closed after the test."""
     with ExitStack() as stack:
 
         def make(server: Server) -> hvac.Client:
@@ -48,14 +48,17 @@ def connect() -> Iterator[Connect]:
         yield make
 
 
-def opened(client: hvac.Client, made: dict[str, list[str]]) -> hvac.Client:
-    client.token = made["root_token"]
-    client.sys.submit_unseal_keys(made["keys"][:2])
-    until(lambda: isinstance(client.sys.read_health_status(method="GET"), dict))  # a node elects itself first
+def opened(client: hvac.Client, init_response: dict[str, list[str]]) -> hvac.Client:
+    """Unseal the server with the keys in ``init_response``, wait until it is active and return the root client."""
+    client.token = init_response["root_token"]
+    client.sys.submit_unseal_keys(init_response["keys"][:2])
+    # The node must first win its own election.
+    until(lambda: isinstance(client.sys.read_health_status(method="GET"), dict))
     return client
 
 
 def bao(server: Server, token: str, home: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run ``bao operator raft snapshot`` with the given arguments."""
     environment = clean_environment(home) | {"BAO_ADDR": server.address, "BAO_TOKEN": token}
     return subprocess.run(
         [bao_binary(), "operator", "raft", "snapshot", *arguments],
@@ -68,37 +71,37 @@ def test_save_and_restore(connect: Connect, kind: str, tmp_path: Path) -> None:
     start: Callable[[], AbstractContextManager[Server]] = SERVERS[kind]
     file = tmp_path / "a.snap"
     with start() as server:
-        made = connect(server).sys.initialize(3, 2)
-        client, token = opened(connect(server), made), made["root_token"]
+        init_response = connect(server).sys.initialize(3, 2)
+        client, token = opened(connect(server), init_response), init_response["root_token"]
         client.sys.enable_secrets_engine("kv", options={"version": "1"})
         client.secrets.kv.v1.create_or_update_secret("app", {"v": "before"}, mount_point="kv")
-        done = bao(server, token, tmp_path, "save", str(file))
-        assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+        result = bao(server, token, tmp_path, "save", str(file))
+        assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
         client.secrets.kv.v1.create_or_update_secret("app", {"v": "after"}, mount_point="kv")
-        refused = bao(server, "wrong", tmp_path, "restore", str(file))
-        assert refused.returncode != 0
-        assert "permission denied" in refused.stderr
+        rejected = bao(server, "wrong", tmp_path, "restore", str(file))
+        assert rejected.returncode != 0
+        assert "permission denied" in rejected.stderr
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "after"}
-        done = bao(server, token, tmp_path, "restore", str(file))
-        assert (done.returncode, done.stderr) == (0, "")
+        result = bao(server, token, tmp_path, "restore", str(file))
+        assert (result.returncode, result.stderr) == (0, "")
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "before"}
     with start() as other:
         theirs = connect(other).sys.initialize(1, 1)
         opened(connect(other), theirs)
-        refused = bao(other, theirs["root_token"], tmp_path, "restore", str(file))
-        assert "use the snapshot-force API to bypass this check" in refused.stderr
-        done = bao(other, theirs["root_token"], tmp_path, "restore", "-force", str(file))
-        assert (done.returncode, done.stderr) == (0, "")
-        if kind == "bao-raft":  # until it is started again it wants as many keys as it had itself
+        rejected = bao(other, theirs["root_token"], tmp_path, "restore", str(file))
+        assert "use the snapshot-force API to bypass this check" in rejected.stderr
+        result = bao(other, theirs["root_token"], tmp_path, "restore", "-force", str(file))
+        assert (result.returncode, result.stderr) == (0, "")
+        if kind == "bao-raft":  # Until it is restarted, OpenBao still requires its own previous number of key shares.
             return
-        client = opened(connect(other), made)
+        client = opened(connect(other), init_response)
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "before"}
 
 
 def test_hvac(connect: Connect, tmp_path: Path) -> None:
     with caveau_server_sealed(RAFT) as server:
-        made = connect(server).sys.initialize(3, 2)
-        client = opened(connect(server), made)
+        init_response = connect(server).sys.initialize(3, 2)
+        client = opened(connect(server), init_response)
         client.sys.enable_secrets_engine("kv", options={"version": "1"})
         client.secrets.kv.v1.create_or_update_secret("app", {"v": "before"}, mount_point="kv")
         content = client.sys.take_raft_snapshot().content

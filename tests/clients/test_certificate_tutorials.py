@@ -1,4 +1,4 @@
-"""What Vault's tutorials for certificates do, typed into a shell with Caveau's program under the name ``vault``."""
+"""Runs the commands of Vault's certificate tutorials in a shell in which ``vault`` is the ``caveau`` binary."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ vault write pki_int/intermediate/set-signed certificate=@int.pem
 @pytest.fixture
 def shell(tmp_path: Path, environment: dict[str, str]) -> Iterator[Shell]:
     with caveau_server() as server:
-        known = environment | {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}
-        yield lambda script: run(script, tmp_path, known)
+        server_environment = environment | {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}
+        yield lambda script: run(script, tmp_path, server_environment)
 
 
 def test_a_certificate_authority(shell: Shell) -> None:
     shell(ROOT_AND_INTERMEDIATE)
-    shown = shell("""
+    output = shell("""
         vault write pki_int/roles/orchard issuer_ref="$(vault read -field=default pki_int/config/issuers)" \
             allowed_domains=orchard.example allow_subdomains=true max_ttl=720h >role
         vault write -format=json pki_int/issue/orchard common_name=press.orchard.example ttl=24h >press.json
@@ -50,14 +50,16 @@ def test_a_certificate_authority(shell: Shell) -> None:
         vault write pki_int/revoke serial_number=$(jq -r .data.serial_number press.json)
         vault write pki_int/tidy tidy_cert_store=true tidy_revoked_certs=true
     """)
-    assert "press.pem: OK" in shown
-    assert "revocation_time_rfc3339" in shown
+    assert "press.pem: OK" in output
+    assert "revocation_time_rfc3339" in output
 
 
 def test_a_root_is_replaced(shell: Shell) -> None:
-    """The old root signs the new one, then stops issuing. Whoever trusts either of them accepts new certificates."""
+    """The old root cross-signs the new one and stops issuing. Clients that trust either root accept new
+    certificates.
+    """
     shell(ROOT_AND_INTERMEDIATE)
-    shown = shell("""
+    output = shell("""
         vault write -field=certificate pki/root/rotate/internal common_name=orchard.example \
             issuer_name=root-2 >root-2.crt
         vault write -format=json pki/intermediate/cross-sign common_name=orchard.example \
@@ -73,11 +75,11 @@ def test_a_root_is_replaced(shell: Shell) -> None:
         openssl verify -CAfile root-2.crt press.pem
         openssl verify -CAfile root.crt -untrusted cross.crt press.pem
     """)
-    assert shown.count("press.pem: OK") == 2
+    assert output.count("press.pem: OK") == 2
 
 
 def test_keys_of_users_and_hosts_are_signed(shell: Shell) -> None:
-    shown = shell("""
+    output = shell("""
         vault secrets enable -path=ssh-client-signer ssh
         vault write ssh-client-signer/config/ca generate_signing_key=true
         vault write ssh-client-signer/roles/staff - <<END
@@ -96,9 +98,9 @@ END
         vault write -field=signed_key ssh-host-signer/sign/hosts cert_type=host public_key=@id_rsa.pub >host-cert.pub
         ssh-keygen -Lf host-cert.pub
     """)
-    shown = " ".join(shown.split())
-    assert "Principals: ubuntu Critical Options: (none) Extensions: permit-pty" in shown
-    assert "Principals: *.localdomain *.orchard.example" in shown
+    output = " ".join(output.split())
+    assert "Principals: ubuntu Critical Options: (none) Extensions: permit-pty" in output
+    assert "Principals: *.localdomain *.orchard.example" in output
 
 
 APART = """
@@ -118,13 +120,13 @@ trap 'kill $(jobs -p); wait' EXIT
 export VAULT_ADDR=http://127.0.0.1:8200 VAULT_TOKEN=root
 curl -sf --retry 100 --retry-delay 1 --retry-connrefused $VAULT_ADDR/v1/sys/health >health
 """
-"""Two machines in one network: this one with the server, and ``web``."""
+"""Sets up two hosts on one network: this one, which runs the server, and ``web``."""
 
 
 def test_caddy_gets_its_certificate(tmp_path: Path, environment: dict[str, str]) -> None:
-    apart = ("unshare", "--mount", "--net")
+    unshare = ("unshare", "--mount", "--net")
     require("caddy", "ip")
-    if subprocess.run([*apart, "true"], capture_output=True, check=False).returncode:
+    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode:
         pytest.skip("needs root, to create network namespaces")
     (tmp_path / "Caddyfile").write_text("""
         {
@@ -134,7 +136,7 @@ def test_caddy_gets_its_certificate(tmp_path: Path, environment: dict[str, str])
             respond "ripe"
         }
     """)
-    shown = run(f"""{APART}{ROOT_AND_INTERMEDIATE}
+    output = run(f"""{APART}{ROOT_AND_INTERMEDIATE}
         for mount in pki pki_int; do
             vault write $mount/config/cluster path=http://10.1.1.100:8200/v1/$mount \
                 aia_path=http://10.1.1.100:8200/v1/$mount
@@ -149,5 +151,5 @@ def test_caddy_gets_its_certificate(tmp_path: Path, environment: dict[str, str])
         ip netns exec web caddy run --config Caddyfile >caddy.log 2>&1 &
         curl -sS --retry 60 --retry-delay 1 --retry-all-errors --cacert root.crt https://web.orchard.example 2>errors ||
             {{ tail -n 5 errors caddy.log; exit 1; }}
-    """, tmp_path, environment, *apart)  # fmt: skip
-    assert shown.endswith("ripe")
+    """, tmp_path, environment, *unshare)  # fmt: skip
+    assert output.endswith("ripe")

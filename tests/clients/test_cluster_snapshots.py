@@ -1,4 +1,4 @@
-"""Three real nodes: a snapshot restored at any of them is what all of them have."""
+"""In a cluster of three server processes, a snapshot restored through any node takes effect on all of them."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ disable_mlock = true
 
 def value(client: hvac.Client) -> str:
     try:
-        found: str = client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"]["v"]
-    except hvac.exceptions.VaultDown:  # it is just opening
+        secret_value: str = client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"]["v"]
+    except hvac.exceptions.VaultDown:  # The node is still unsealing.
         return ""
-    return found
+    return secret_value
 
 
 def test_all_nodes_have_what_was_restored(tmp_path: Path) -> None:
@@ -40,13 +40,13 @@ def test_all_nodes_have_what_was_restored(tmp_path: Path) -> None:
         servers = [stack.enter_context(caveau_server_sealed(CONFIG.replace("NAME", name))) for name in "abc"]
         nodes = [hvac.Client(url=server.address) for server in servers]
         first = nodes[0]
-        made = first.sys.initialize(1, 1)
-        first.sys.submit_unseal_keys(made["keys"])
+        init_response = first.sys.initialize(1, 1)
+        first.sys.submit_unseal_keys(init_response["keys"])
         for node in nodes:
-            node.token = made["root_token"]
+            node.token = init_response["root_token"]
         for node in nodes[1:]:
             node.sys.join_raft_cluster(servers[0].address)
-            node.sys.submit_unseal_keys(made["keys"])
+            node.sys.submit_unseal_keys(init_response["keys"])
             until(lambda node=node: not node.sys.is_sealed())
         first.sys.enable_secrets_engine("kv", options={"version": "1"})
         first.secrets.kv.v1.create_or_update_secret("app", {"v": "before"}, mount_point="kv")

@@ -1,4 +1,4 @@
-"""hvac on the engine for AWS: what hvac's own tests do, and credentials."""
+"""hvac against the AWS secrets engine: the calls in hvac's own tests, and credential generation."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ ARNS = ["arn:aws:iam::aws:policy/AmazonVPCReadOnlyAccess"]
 @pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
 def test_roles_and_credentials(root: hvac.Client, name: str) -> None:
     root.sys.enable_secrets_engine("aws", path=name)
-    engine, at = root.secrets.aws, {"mount_point": name}
+    engine, mount_args = root.secrets.aws, {"mount_point": name}
     assert engine.configure_root_iam_credentials(
-        "key", "s3cret", iam_endpoint="localhost", sts_endpoint="localhost", **at
+        "key", "s3cret", iam_endpoint="localhost", sts_endpoint="localhost", **mount_args
     )
-    assert engine.configure_lease("60s", "120s", **at)
-    assert engine.read_lease_config(**at)["data"] == {"lease": "1m0s", "lease_max": "2m0s"}
-    assert engine.create_or_update_role("r", "iam_user", policy_arns=ARNS, **at)
-    assert engine.create_or_update_role("r", "assumed_role", policy_document=POLICY, **at)
-    assert engine.read_role("r", **at)["data"]["credential_type"] == "assumed_role"
-    assert engine.list_roles(**at)["data"]["keys"] == ["r"]
-    assert engine.delete_role("r", **at)
+    assert engine.configure_lease("60s", "120s", **mount_args)
+    assert engine.read_lease_config(**mount_args)["data"] == {"lease": "1m0s", "lease_max": "2m0s"}
+    assert engine.create_or_update_role("r", "iam_user", policy_arns=ARNS, **mount_args)
+    assert engine.create_or_update_role("r", "assumed_role", policy_document=POLICY, **mount_args)
+    assert engine.read_role("r", **mount_args)["data"]["credential_type"] == "assumed_role"
+    assert engine.list_roles(**mount_args)["data"]["keys"] == ["r"]
+    assert engine.delete_role("r", **mount_args)
     with only_loopback(**ENVIRONMENT), aws() as amazon:
         engine.configure_root_iam_credentials(
             amazon.server.access_key, amazon.server.secret_key, iam_endpoint=amazon.endpoint,
-            sts_endpoint=amazon.endpoint, **at,
+            sts_endpoint=amazon.endpoint, **mount_args,
         )  # fmt: skip
-        engine.create_or_update_role("r", "iam_user", policy_document=POLICY, **at)
-        made = engine.generate_credentials("r", **at)
-        (user,) = (each for each in amazon.iam.users.values() if each.name.startswith("vault-"))
-        assert [key.secret_access_key for key in user.access_keys] == [made["data"]["secret_key"]]
-        root.sys.revoke_lease(made["lease_id"])
-        engine.create_or_update_role("r", "federation_token", policy_document=POLICY, **at)
-        assert engine.generate_credentials("r", endpoint="sts", ttl="20m", **at)["data"]["security_token"]
-        root.sys.disable_secrets_engine(name)  # which waits until nothing is left in AWS
+        engine.create_or_update_role("r", "iam_user", policy_document=POLICY, **mount_args)
+        credentials = engine.generate_credentials("r", **mount_args)
+        (user,) = (iam_user for iam_user in amazon.iam.users.values() if iam_user.name.startswith("vault-"))
+        assert [key.secret_access_key for key in user.access_keys] == [credentials["data"]["secret_key"]]
+        root.sys.revoke_lease(credentials["lease_id"])
+        engine.create_or_update_role("r", "federation_token", policy_document=POLICY, **mount_args)
+        assert engine.generate_credentials("r", endpoint="sts", ttl="20m", **mount_args)["data"]["security_token"]
+        root.sys.disable_secrets_engine(name)  # This waits until everything in AWS has been cleaned up.
         assert user.name not in amazon.iam.users

@@ -1,4 +1,4 @@
-"""hvac on the engine for Azure: what hvac's own tests do, and credentials."""
+"""hvac against the Azure secrets engine: the calls in hvac's own tests, and credential generation."""
 
 from __future__ import annotations
 
@@ -15,23 +15,23 @@ SCOPE = f"/subscriptions/{SUBSCRIPTION}/resourceGroups/shop"
 @pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
 def test_configuration_roles_and_credentials(root: hvac.Client, name: str) -> None:
     root.sys.enable_secrets_engine("azure", path=name)
-    engine, at = root.secrets.azure, {"mount_point": name}
+    engine, mount_args = root.secrets.azure, {"mount_point": name}
     for environment in (None, "AzureUSGovernmentCloud"):
-        engine.configure(SUBSCRIPTION, TENANT, environment=environment, **at)
-        found = engine.read_config(**at)
-        assert (found["subscription_id"], found["tenant_id"]) == (SUBSCRIPTION, TENANT)
-        assert found["environment"] == (environment or "")
-    engine.delete_config(**at)
-    found = engine.read_config(**at)
-    assert {found[each] for each in ("subscription_id", "tenant_id", "client_id", "environment")} == {""}
+        engine.configure(SUBSCRIPTION, TENANT, environment=environment, **mount_args)
+        config = engine.read_config(**mount_args)
+        assert (config["subscription_id"], config["tenant_id"]) == (SUBSCRIPTION, TENANT)
+        assert config["environment"] == (environment or "")
+    engine.delete_config(**mount_args)
+    config = engine.read_config(**mount_args)
+    assert {config[key] for key in ("subscription_id", "tenant_id", "client_id", "environment")} == {""}
     with only_loopback(), azure() as microsoft:
         endpoints = dict.fromkeys(("login_endpoint", "management_endpoint", "graph_endpoint"), microsoft.address)
         root.write_data(f"{name}/config", data={"tenant_id": TENANT, **endpoints})
-        engine.configure(SUBSCRIPTION, TENANT, CLIENT, "s3cret", **at)
-        engine.create_or_update_role("web", [{"role_name": "Reader", "scope": SCOPE}], ttl="1h", **at)
-        assert engine.list_roles(**at)["keys"] == ["web"]
-        made = engine.generate_credentials("web", **at)
-        assert not microsoft.directory.accepts(made["client_id"], made["client_secret"])
-        root.sys.disable_secrets_engine(name)  # which waits until nothing is left in Azure
+        engine.configure(SUBSCRIPTION, TENANT, CLIENT, "s3cret", **mount_args)
+        engine.create_or_update_role("web", [{"role_name": "Reader", "scope": SCOPE}], ttl="1h", **mount_args)
+        assert engine.list_roles(**mount_args)["keys"] == ["web"]
+        credentials = engine.generate_credentials("web", **mount_args)
+        assert not microsoft.directory.accepts(credentials["client_id"], credentials["client_secret"])
+        root.sys.disable_secrets_engine(name)  # This waits until everything in Azure has been cleaned up.
         assert not microsoft.directory.named()
         assert not microsoft.authorization.assignments

@@ -1,4 +1,4 @@
-"""hvac on the auth methods of clouds."""
+"""hvac against the AWS, Azure and GCP auth methods."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def test_aws(root: hvac.Client, name: str) -> None:
     root.sys.enable_auth_method("aws", path=name)
     methods = root.auth.aws
     with only_loopback(**ENVIRONMENT), aws() as amazon:
-        key, secret, at = amazon.server.access_key, amazon.server.secret_key, amazon.endpoint
-        methods.configure(0, key, secret, at, at, at, iam_server_id_header_value="vault", mount_point=name)
+        key, secret, url = amazon.server.access_key, amazon.server.secret_key, amazon.endpoint
+        methods.configure(0, key, secret, url, url, url, iam_server_id_header_value="vault", mount_point=name)
         arn = f"arn:aws:iam::{ACCOUNT}:user/caveau"
         methods.create_role("r", auth_type="iam", bound_iam_principal_arn=arn, policies=["p"], mount_point=name)
         assert methods.read_role("r", mount_point=name)["bound_iam_principal_arn"] == [arn]
@@ -32,8 +32,8 @@ def test_azure(root: hvac.Client, name: str) -> None:
     methods = root.auth.azure
     with only_loopback(), azure() as microsoft:
         methods.configure(TENANT, RESOURCE, client_id=CLIENT, client_secret="s3cret", mount_point=name)
-        moved = {"login_endpoint": microsoft.address, "client_secret": "s3cret"}
-        root.write_data(f"auth/{name}/config", data=moved)
+        endpoint_config = {"login_endpoint": microsoft.address, "client_secret": "s3cret"}
+        root.write_data(f"auth/{name}/config", data=endpoint_config)
         methods.create_role("r", policies=["p"], bound_service_principal_ids=["oid-1"], mount_point=name)
         assert methods.list_roles(mount_point=name)["keys"] == ["r"]
         auth = methods.login("r", microsoft.token(), use_token=False, mount_point=name)["auth"]

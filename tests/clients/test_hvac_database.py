@@ -1,4 +1,4 @@
-"""hvac on the database engine."""
+"""hvac against the database secrets engine."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def test_a_user_and_a_static_role(root: hvac.Client, name: str, postgresql: Clus
     assert database.read_connection("pg", mount_point=name)["data"]["allowed_roles"] == ["*"]
     database.create_role("web", "pg", [CREATE], default_ttl="1h", max_ttl="2h", mount_point=name)
     assert database.read_role("web", mount_point=name)["data"]["default_ttl"] == 3600
-    made = database.generate_credentials("web", mount_point=name)
-    user = made["data"]["username"]
+    credentials = database.generate_credentials("web", mount_point=name)
+    user = credentials["data"]["username"]
     assert postgresql.psql(f"SELECT rolcanlogin FROM pg_roles WHERE rolname = '{user}'") == "t"
-    root.sys.revoke_lease(made["lease_id"])
+    root.sys.revoke_lease(credentials["lease_id"])
     database.create_static_role("app", "pg", f"app-{name}", [], rotation_period="1h", mount_point=name)
     before = database.get_static_credentials("app", mount_point=name)["data"]
     database.rotate_static_role_credentials("app", mount_point=name)

@@ -1,4 +1,4 @@
-"""hvac on identity: entities, aliases, groups, and what a login gets of them."""
+"""hvac against the identity engine: entities, aliases, groups, and the policies that a login inherits from them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from ..peers import Server
 
 @pytest.fixture
 def accessor(root: hvac.Client, name: str) -> str:
-    """Accessor of a userpass mount of the test's own, at its ``name``, with the user ann."""
+    """The accessor of a userpass mount at ``name`` that has the user ann."""
     root.sys.enable_auth_method("userpass", path=name)
     root.auth.userpass.create_or_update_user("ann", password="p", policies="default", mount_point=name)
     return root.sys.list_auth_methods()["data"][f"{name}/"]["accessor"]
@@ -42,8 +42,8 @@ def test_aliases_and_merging(root: hvac.Client, name: str, accessor: str) -> Non
     identity.update_entity_alias(alias, "anna", ann, accessor)
     assert identity.read_entity_alias(alias)["data"]["name"] == "anna"
     assert identity.list_entity_aliases()["data"]["key_info"][alias]["canonical_id"] == ann
-    found = identity.lookup_entity(alias_name="ANNA", alias_mount_accessor=accessor)["data"]
-    assert found["id"] == ann
+    entity = identity.lookup_entity(alias_name="ANNA", alias_mount_accessor=accessor)["data"]
+    assert entity["id"] == ann
     other = identity.create_or_update_entity(f"{name}-other")["data"]["id"]
     identity.merge_entities([ann], other)
     assert identity.lookup_entity(alias_id=alias)["data"]["id"] == other
@@ -90,16 +90,20 @@ def test_a_login_gets_what_its_entity_and_groups_have(
     identity.create_or_update_group(name, policies=[name], member_entity_ids=[entity])
     client = hvac.Client(url=dev_server.address, token=login["client_token"])
     try:
-        shown = client.auth.token.lookup_self()["data"]
-        assert (shown["policies"], shown["identity_policies"], shown["entity_id"]) == (["default"], [name], entity)
+        token_info = client.auth.token.lookup_self()["data"]
+        assert (token_info["policies"], token_info["identity_policies"], token_info["entity_id"]) == (
+            ["default"],
+            [name],
+            entity,
+        )
         paths = [f"cubbyhole/{name}", "cubbyhole/ann", "cubbyhole/other"]
-        found = client.sys.get_capabilities(paths)["data"]
-        assert found[paths[0]] == ["read", "sudo"]
-        assert found[paths[1]] == ["list", "sudo"]
-        assert "sudo" not in found[paths[2]]
+        capabilities = client.sys.get_capabilities(paths)["data"]
+        assert capabilities[paths[0]] == ["read", "sudo"]
+        assert capabilities[paths[1]] == ["list", "sudo"]
+        assert "sudo" not in capabilities[paths[2]]
         assert client.secrets.identity.read_entity(entity)["data"]["name"] == name
-        again = root.auth.userpass.login("ann", "p", mount_point=name, use_token=False)["auth"]
-        assert (again["entity_id"], again["policies"]) == (entity, ["default", name])
+        second_login = root.auth.userpass.login("ann", "p", mount_point=name, use_token=False)["auth"]
+        assert (second_login["entity_id"], second_login["policies"]) == (entity, ["default", name])
         identity.update_entity(entity, name=name, disabled=True)
         with pytest.raises(Forbidden):
             client.auth.token.lookup_self()

@@ -1,4 +1,4 @@
-"""hvac on the KV secrets engine, both versions: every call it has for them."""
+"""hvac against both versions of the KV secrets engine, covering every method that hvac has for them."""
 
 from __future__ import annotations
 
@@ -19,14 +19,15 @@ class TestV1:
         kv.create_or_update_secret(
             "app/db", {"user": "u", "n": 1, "nested": {"a": [True, None]}}, method="POST", mount_point=name
         )
-        answer = kv.read_secret("app/db", mount_point=name)
-        assert answer["data"] == {"user": "u", "n": 1, "nested": {"a": [True, None]}}
-        assert answer["lease_duration"] == 2764800
-        assert (answer["lease_id"], answer["renewable"]) == ("", False)
+        response = kv.read_secret("app/db", mount_point=name)
+        assert response["data"] == {"user": "u", "n": 1, "nested": {"a": [True, None]}}
+        assert response["lease_duration"] == 2764800
+        assert (response["lease_id"], response["renewable"]) == ("", False)
 
     def test_a_write_replaces_the_whole_secret(self, kv: Any, name: str) -> None:
         kv.create_or_update_secret("a", {"x": "1", "y": "2"}, method="PUT", mount_point=name)
-        kv.create_or_update_secret("a", {"x": "3"}, mount_point=name)  # hvac asks for the capabilities itself
+        # Without a method, hvac first checks whether the secret exists.
+        kv.create_or_update_secret("a", {"x": "3"}, mount_point=name)
         assert kv.read_secret("a", mount_point=name)["data"] == {"x": "3"}
 
     def test_listing_shows_names_and_folders(self, kv: Any, name: str) -> None:
@@ -107,9 +108,9 @@ class TestV2:
         assert kv.delete_latest_version_of_secret("d", mount_point=name).status_code == 204
         with pytest.raises(InvalidPath):
             kv.read_secret("d", mount_point=name, raise_on_deleted_version=True)
-        shell = kv.read_secret("d", mount_point=name, raise_on_deleted_version=False)["data"]
-        assert shell["data"] is None
-        assert shell["metadata"]["deletion_time"]
+        deleted = kv.read_secret("d", mount_point=name, raise_on_deleted_version=False)["data"]
+        assert deleted["data"] is None
+        assert deleted["metadata"]["deletion_time"]
 
         assert kv.undelete_secret_versions("d", [1], mount_point=name).status_code == 204
         assert kv.read_secret("d", mount_point=name, raise_on_deleted_version=True)["data"]["data"] == {"v": "one"}

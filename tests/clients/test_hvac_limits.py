@@ -1,4 +1,4 @@
-"""hvac on limits: quotas of the request rate, and what it makes of a refusal."""
+"""hvac against rate limit quotas, including the exception that it raises when a limit is exceeded."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ def test_a_quota_from_creation_to_deletion(root: hvac.Client, name: str) -> None
 def test_a_request_too_many(root: hvac.Client, name: str) -> None:
     root.sys.enable_secrets_engine("kv", path=name, options={"version": "1"})
     root.sys.create_or_update_quota(name, rate=3, path=f"{name}/a*", interval="1h")
-    root.secrets.kv.v1.create_or_update_secret("ab", {"x": 1}, mount_point=name)  # looks first whether it exists
+    # This makes two requests: hvac first checks whether the secret exists.
+    root.secrets.kv.v1.create_or_update_secret("ab", {"x": 1}, mount_point=name)
     assert root.secrets.kv.v1.read_secret("ab", mount_point=name)["data"] == {"x": 1}
     with pytest.raises(RateLimitExceeded, match="rate limit quota exceeded"):
         root.secrets.kv.v1.read_secret("ab", mount_point=name)

@@ -1,4 +1,4 @@
-"""hvac on the auth methods userpass and approle."""
+"""hvac against the userpass and AppRole auth methods."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_users(root: hvac.Client, userpass: str) -> None:
 
 def test_a_user_logs_in_and_changes_password(visitor: hvac.Client, root: hvac.Client, userpass: str) -> None:
     auth = visitor.auth.userpass.login("ann", "first", mount_point=userpass)["auth"]
-    assert visitor.token == auth["client_token"]  # hvac has taken it over
+    assert visitor.token == auth["client_token"]  # hvac switches to the new token.
     assert auth["metadata"] == {"username": "ann"}
     assert visitor.auth.token.lookup_self()["data"]["display_name"] == f"{userpass}-ann"
     assert visitor.auth.token.renew_self()["auth"]["renewable"] is True
@@ -73,8 +73,8 @@ def test_too_many_wrong_passwords(visitor: hvac.Client, root: hvac.Client, userp
 def test_roles(root: hvac.Client, approle: str) -> None:
     roles = root.auth.approle
     assert roles.list_roles(mount_point=approle)["data"]["keys"] == ["app"]
-    found = roles.read_role("app", mount_point=approle)["data"]
-    assert (found["token_policies"], found["token_ttl"], found["bind_secret_id"]) == (["default"], 3600, True)
+    role = roles.read_role("app", mount_point=approle)["data"]
+    assert (role["token_policies"], role["token_ttl"], role["bind_secret_id"]) == (["default"], 3600, True)
     roles.update_role_id("app", "of-my-own", mount_point=approle)
     assert roles.read_role_id("app", mount_point=approle)["data"] == {"role_id": "of-my-own"}
     roles.delete_role("app", mount_point=approle)
@@ -85,8 +85,8 @@ def test_roles(root: hvac.Client, approle: str) -> None:
 def test_a_machine_logs_in(visitor: hvac.Client, root: hvac.Client, approle: str) -> None:
     roles = root.auth.approle
     role_id = roles.read_role_id("app", mount_point=approle)["data"]["role_id"]
-    made = roles.generate_secret_id("app", metadata={"site": "north"}, mount_point=approle)["data"]
-    auth = visitor.auth.approle.login(role_id, made["secret_id"], mount_point=approle)["auth"]
+    generated = roles.generate_secret_id("app", metadata={"site": "north"}, mount_point=approle)["data"]
+    auth = visitor.auth.approle.login(role_id, generated["secret_id"], mount_point=approle)["auth"]
     assert auth["metadata"] == {"role_name": "app", "site": "north"}
     assert (auth["lease_duration"], auth["token_type"]) == (3600, "service")
     assert visitor.is_authenticated()
@@ -95,12 +95,12 @@ def test_a_machine_logs_in(visitor: hvac.Client, root: hvac.Client, approle: str
 def test_secret_ids_and_their_accessors(visitor: hvac.Client, root: hvac.Client, approle: str) -> None:
     roles = root.auth.approle
     role_id = roles.read_role_id("app", mount_point=approle)["data"]["role_id"]
-    made = roles.create_custom_secret_id("app", "chosen", cidr_list=["127.0.0.0/8"], mount_point=approle)["data"]
-    accessor = made["secret_id_accessor"]
+    generated = roles.create_custom_secret_id("app", "chosen", cidr_list=["127.0.0.0/8"], mount_point=approle)["data"]
+    accessor = generated["secret_id_accessor"]
     assert roles.list_secret_id_accessors("app", mount_point=approle)["data"]["keys"] == [accessor]
-    by_text = roles.read_secret_id("app", "chosen", mount_point=approle)["data"]
-    assert by_text["cidr_list"] == ["127.0.0.0/8"]
-    assert roles.read_secret_id_accessor("app", accessor, mount_point=approle)["data"] == by_text
+    by_secret_id = roles.read_secret_id("app", "chosen", mount_point=approle)["data"]
+    assert by_secret_id["cidr_list"] == ["127.0.0.0/8"]
+    assert roles.read_secret_id_accessor("app", accessor, mount_point=approle)["data"] == by_secret_id
     visitor.auth.approle.login(role_id, "chosen", mount_point=approle)
     roles.destroy_secret_id_accessor("app", accessor, mount_point=approle)
     with pytest.raises(InvalidRequest, match="invalid role or secret ID"):

@@ -1,4 +1,4 @@
-"""hvac in namespaces: ``namespace=`` on the client, and the namespaces themselves."""
+"""hvac with namespaces: the client's ``namespace=`` argument, and namespace management."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Enter = Callable[..., hvac.Client]
 
 @pytest.fixture
 def enter(dev_server: Server) -> Iterator[Enter]:
-    """hvac in a namespace, with the root token or another."""
+    """A factory for hvac clients in a namespace, which use the root token by default."""
     clients = []
 
     def make(namespace: str, token: str = "") -> hvac.Client:

@@ -1,4 +1,4 @@
-"""hvac on the pki secrets engine: every call it has for it, from a root to the certificates below an intermediate."""
+"""hvac against the PKI secrets engine, covering every method from root CA generation to leaf certificates."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ def certificate(text: str) -> x509.Certificate:
 
 @pytest.fixture
 def pki(root: hvac.Client, name: str) -> Any:
-    """The calls for two mounts, ``NAME-root`` and ``NAME``; the first has a root and the second is signed by it."""
+    """hvac's PKI API, with a root CA mounted at ``NAME-root`` and an intermediate CA signed by it at ``NAME``."""
     for path in (f"{name}-root", name):
         root.sys.enable_secrets_engine("pki", path=path, config={"max_lease_ttl": "87600h"})
-    calls, above = root.secrets.pki, f"{name}-root"
-    calls.generate_root("internal", "Root", {"key_type": "ec", "ttl": "8760h"}, mount_point=above)
-    csr = calls.generate_intermediate("internal", "Int", {"key_type": "ec"}, mount_point=name)["data"]["csr"]
-    signed = calls.sign_intermediate(csr, "Int", {"ttl": "8000h"}, mount_point=above)["data"]["certificate"]
-    calls.set_signed_intermediate(signed, mount_point=name)
-    calls.create_or_update_role("web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"}, mount_point=name)
-    return calls
+    api, root_mount = root.secrets.pki, f"{name}-root"
+    api.generate_root("internal", "Root", {"key_type": "ec", "ttl": "8760h"}, mount_point=root_mount)
+    csr = api.generate_intermediate("internal", "Int", {"key_type": "ec"}, mount_point=name)["data"]["csr"]
+    signed = api.sign_intermediate(csr, "Int", {"ttl": "8000h"}, mount_point=root_mount)["data"]["certificate"]
+    api.set_signed_intermediate(signed, mount_point=name)
+    api.create_or_update_role("web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"}, mount_point=name)
+    return api
 
 
 def test_from_a_root_to_a_certificate(pki: Any, name: str) -> None:
@@ -40,18 +40,18 @@ def test_from_a_root_to_a_certificate(pki: Any, name: str) -> None:
 
 
 def test_requests_are_signed(pki: Any, root: hvac.Client, name: str) -> None:
-    made = {"key_type": "ec", "alt_names": "c.example.com"}
-    csr = pki.generate_intermediate("internal", "c.example.com", made, mount_point=name)["data"]["csr"]
+    params = {"key_type": "ec", "alt_names": "c.example.com"}
+    csr = pki.generate_intermediate("internal", "c.example.com", params, mount_point=name)["data"]["csr"]
     key = x509.load_pem_x509_csr(csr.encode()).public_key()
-    for answer in (
+    for response in (
         pki.sign_certificate("web", csr, "c.example.com", mount_point=name),
         pki.sign_verbatim(csr, "web", mount_point=name),
     ):
-        assert certificate(answer["data"]["certificate"]).public_key() == key
-    own = pki.read_ca_certificate(mount_point=f"{name}-root")
-    assert certificate(pki.sign_self_issued(own, mount_point=name)["data"]["certificate"]).issuer.rfc4514_string() == (
-        "CN=Int"
-    )
+        assert certificate(response["data"]["certificate"]).public_key() == key
+    root_pem = pki.read_ca_certificate(mount_point=f"{name}-root")
+    assert certificate(
+        pki.sign_self_issued(root_pem, mount_point=name)["data"]["certificate"]
+    ).issuer.rfc4514_string() == ("CN=Int")
 
 
 def test_what_is_revoked_is_in_the_crl(pki: Any, name: str) -> None:
@@ -82,8 +82,8 @@ def test_settings_roles_and_issuers(pki: Any, name: str) -> None:
 
 
 def test_an_authority_moves(pki: Any, name: str) -> None:
-    made = pki.generate_root("exported", "Mine", {"key_type": "ec", "ttl": "1000h"}, mount_point=name)["data"]
-    bundle = f"{made['private_key']}\n{made['certificate']}"
-    answer = pki.submit_ca_information(bundle, mount_point=f"{name}-root")
-    (issuer,) = answer["data"]["imported_issuers"]
-    assert answer["data"]["mapping"][issuer]
+    exported = pki.generate_root("exported", "Mine", {"key_type": "ec", "ttl": "1000h"}, mount_point=name)["data"]
+    bundle = f"{exported['private_key']}\n{exported['certificate']}"
+    response = pki.submit_ca_information(bundle, mount_point=f"{name}-root")
+    (issuer,) = response["data"]["imported_issuers"]
+    assert response["data"]["mapping"][issuer]

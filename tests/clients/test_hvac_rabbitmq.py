@@ -1,4 +1,4 @@
-"""hvac and the requests of Terraform's provider on the rabbitmq engine."""
+"""The RabbitMQ secrets engine with hvac and with the requests of the Terraform provider."""
 
 from __future__ import annotations
 
@@ -15,26 +15,30 @@ TOPIC = {"write": "^orders", "read": ".*"}
 
 def test_roles_and_users(root: hvac.Client, name: str, rabbitmq: RabbitMq) -> None:
     root.sys.enable_secrets_engine("rabbitmq", path=name)
-    engine, at = root.secrets.rabbitmq, {"mount_point": name}
+    engine, mount_args = root.secrets.rabbitmq, {"mount_point": name}
     with pytest.raises(hvac.exceptions.InvalidRequest, match="missing connection_uri"):
-        engine.configure(**at)
-    assert engine.configure(rabbitmq.uri, ROOT, PASSWORD, **at).status_code == 204
-    assert engine.configure_lease(1800, 3600, **at).status_code == 204
+        engine.configure(**mount_args)
+    assert engine.configure(rabbitmq.uri, ROOT, PASSWORD, **mount_args).status_code == 204
+    assert engine.configure_lease(1800, 3600, **mount_args).status_code == 204
     topics = {"/": {"amq.topic": TOPIC}}
-    engine.create_role("r", "management", json.dumps({"/": FULL}), json.dumps(topics), **at)
-    assert engine.read_role("r", **at)["data"] == {"tags": "management", "vhosts": {"/": FULL}, "vhost_topics": topics}
-    made = engine.generate_credentials("r", **at)
-    assert made["lease_duration"] == 1800
-    assert made["data"]["username"].startswith("token-")
-    assert rabbitmq.login(**_login(made))
-    root.sys.revoke_lease(made["lease_id"])
-    last = engine.generate_credentials("r", **at)
-    root.sys.disable_secrets_engine(name)  # which waits until nothing is left in RabbitMQ
-    assert not any(rabbitmq.login(**_login(each)) for each in (made, last))
+    engine.create_role("r", "management", json.dumps({"/": FULL}), json.dumps(topics), **mount_args)
+    assert engine.read_role("r", **mount_args)["data"] == {
+        "tags": "management",
+        "vhosts": {"/": FULL},
+        "vhost_topics": topics,
+    }
+    credentials = engine.generate_credentials("r", **mount_args)
+    assert credentials["lease_duration"] == 1800
+    assert credentials["data"]["username"].startswith("token-")
+    assert rabbitmq.login(**_login(credentials))
+    root.sys.revoke_lease(credentials["lease_id"])
+    last = engine.generate_credentials("r", **mount_args)
+    root.sys.disable_secrets_engine(name)  # This waits until all users have been removed from RabbitMQ.
+    assert not any(rabbitmq.login(**_login(response)) for response in (credentials, last))
 
 
-def _login(made: dict[str, dict[str, str]]) -> dict[str, str]:
-    return {"user": made["data"]["username"], "password": made["data"]["password"]}
+def _login(credentials: dict[str, dict[str, str]]) -> dict[str, str]:
+    return {"user": credentials["data"]["username"], "password": credentials["data"]["password"]}
 
 
 def test_terraform(root: hvac.Client, name: str, rabbitmq: RabbitMq) -> None:
@@ -48,8 +52,8 @@ def test_terraform(root: hvac.Client, name: str, rabbitmq: RabbitMq) -> None:
     for vhosts, topics in (({}, {}), ({"/": FULL}, {}), ({"/": FULL}, {"/": {"amq.topic": TOPIC}})):
         sent = {"tags": "", "vhosts": json.dumps(vhosts), "vhost_topics": json.dumps(topics)}
         root.write_data(f"{name}/roles/web", data=sent)
-        found = root.read(f"{name}/roles/web")["data"]
-        assert (found["tags"], found["vhosts"] or {}, found["vhost_topics"] or {}) == ("", vhosts, topics)
+        role = root.read(f"{name}/roles/web")["data"]
+        assert (role["tags"], role["vhosts"] or {}, role["vhost_topics"] or {}) == ("", vhosts, topics)
     assert root.read(f"{name}/creds/web")["data"]["username"].startswith("web-")
     root.delete(f"{name}/roles/web")
     assert root.read(f"{name}/roles/web") is None

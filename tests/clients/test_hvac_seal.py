@@ -1,4 +1,4 @@
-"""hvac over the life of a seal: initialise, unseal, seal, rotate and rekey, make a root token again."""
+"""hvac against the seal lifecycle: initialise, unseal, seal, rotate, rekey and generate a root token."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ class Operated:
 
 @pytest.fixture
 def operated(anonymous: hvac.Client, new_server: Server) -> Iterator[Operated]:
-    answer = anonymous.sys.initialize(SHARES, THRESHOLD)
-    anonymous.sys.submit_unseal_keys(answer["keys"][:THRESHOLD])
-    root = hvac.Client(url=new_server.address, token=answer["root_token"])
-    yield Operated(root, anonymous, answer["keys"])
+    init_response = anonymous.sys.initialize(SHARES, THRESHOLD)
+    anonymous.sys.submit_unseal_keys(init_response["keys"][:THRESHOLD])
+    root = hvac.Client(url=new_server.address, token=init_response["root_token"])
+    yield Operated(root, anonymous, init_response["keys"])
     root.adapter.close()
 
 
@@ -47,12 +47,14 @@ def test_a_new_server_is_initialised_once(anonymous: hvac.Client) -> None:
     with pytest.raises(InvalidRequest):
         anonymous.sys.initialize(secret_shares=2, secret_threshold=3)
 
-    answer = anonymous.sys.initialize(SHARES, THRESHOLD)
+    init_response = anonymous.sys.initialize(SHARES, THRESHOLD)
 
-    assert len(answer["keys"]) == len(set(answer["keys"])) == SHARES
-    assert [bytes.fromhex(k) for k in answer["keys"]] == [base64.b64decode(k) for k in answer["keys_base64"]]
-    assert {len(bytes.fromhex(k)) for k in answer["keys"]} == {33}
-    assert answer["root_token"]
+    assert len(init_response["keys"]) == len(set(init_response["keys"])) == SHARES
+    assert [bytes.fromhex(k) for k in init_response["keys"]] == [
+        base64.b64decode(k) for k in init_response["keys_base64"]
+    ]
+    assert {len(bytes.fromhex(k)) for k in init_response["keys"]} == {33}
+    assert init_response["root_token"]
     assert anonymous.sys.is_initialized() is True
     assert anonymous.sys.is_sealed() is True
     with pytest.raises(InvalidRequest, match="already initialized"):
@@ -92,9 +94,9 @@ def test_wrong_unseal_keys_are_refused(anonymous: hvac.Client) -> None:
 
 
 def test_submitting_several_keys_unseals(anonymous: hvac.Client) -> None:
-    answer = anonymous.sys.initialize(SHARES, THRESHOLD)
-    assert anonymous.sys.submit_unseal_keys(answer["keys_base64"])["sealed"] is False
-    anonymous.token = answer["root_token"]
+    init_response = anonymous.sys.initialize(SHARES, THRESHOLD)
+    assert anonymous.sys.submit_unseal_keys(init_response["keys_base64"])["sealed"] is False
+    anonymous.token = init_response["root_token"]
     assert anonymous.is_authenticated()
 
 
@@ -155,18 +157,18 @@ def test_rekey_replaces_the_unseal_keys(operated: Operated) -> None:
     assert progress["progress"] == 1
     assert sys.read_rekey_progress()["progress"] == 1
 
-    done = sys.rekey(operated.keys[1], nonce=start["nonce"])
+    result = sys.rekey(operated.keys[1], nonce=start["nonce"])
 
-    assert done["complete"] is True
-    assert len(done["keys"]) == 4
+    assert result["complete"] is True
+    assert len(result["keys"]) == 4
     operated.root.sys.seal()
     with pytest.raises(InvalidRequest):
         sys.submit_unseal_keys(operated.keys)
     sys.submit_unseal_key(reset=True)
-    assert sys.submit_unseal_keys(done["keys"][1:])["sealed"] is False
+    assert sys.submit_unseal_keys(result["keys"][1:])["sealed"] is False
 
 
-@pytest.mark.not_vault  # which wants a body that hvac does not send
+@pytest.mark.not_vault  # Vault requires a request body that hvac does not send.
 def test_rekey_can_be_cancelled_and_checks_its_nonce(operated: Operated) -> None:
     sys = operated.anonymous.sys
     start = sys.start_rekey(secret_shares=1, secret_threshold=1)
@@ -176,7 +178,7 @@ def test_rekey_can_be_cancelled_and_checks_its_nonce(operated: Operated) -> None
     assert sys.read_rekey_progress()["started"] is False
     with pytest.raises(InvalidRequest):
         sys.rekey(operated.keys[0], nonce=start["nonce"])
-    with pytest.raises(VaultError, match="threshold"):  # OpenBao calls it its own error, 500
+    with pytest.raises(VaultError, match="threshold"):  # OpenBao returns 500 for this.
         sys.start_rekey(secret_shares=2, secret_threshold=3)
 
 
@@ -184,13 +186,13 @@ def test_rekey_with_verification_keeps_the_old_keys_until_the_new_ones_are_prove
     sys = operated.anonymous.sys
     start = sys.start_rekey(secret_shares=3, secret_threshold=2, require_verification=True)
     assert start["verification_required"] is True
-    done = sys.rekey_multi(operated.keys, nonce=start["nonce"])
-    assert done["complete"] is True
-    nonce = done["verification_nonce"]
+    result = sys.rekey_multi(operated.keys, nonce=start["nonce"])
+    assert result["complete"] is True
+    nonce = result["verification_nonce"]
 
     status = sys.read_rekey_verify_progress()
     assert (status["nonce"], status["t"], status["n"], status["progress"]) == (nonce, 2, 3, 0)
-    assert sys.rekey_verify(done["keys"][0], nonce=nonce)["progress"] == 1
+    assert sys.rekey_verify(result["keys"][0], nonce=nonce)["progress"] == 1
     restarted = sys.cancel_rekey_verify()
     assert restarted["progress"] == 0
     assert restarted["nonce"] != nonce
@@ -201,11 +203,11 @@ def test_rekey_with_verification_keeps_the_old_keys_until_the_new_ones_are_prove
 def test_rekey_verified_makes_the_new_keys_hold(operated: Operated) -> None:
     sys = operated.anonymous.sys
     start = sys.start_rekey(secret_shares=3, secret_threshold=2, require_verification=True)
-    done = sys.rekey_multi(operated.keys, nonce=start["nonce"])
-    assert sys.rekey_verify_multi(done["keys"], nonce=done["verification_nonce"])["complete"] is True
+    result = sys.rekey_multi(operated.keys, nonce=start["nonce"])
+    assert sys.rekey_verify_multi(result["keys"], nonce=result["verification_nonce"])["complete"] is True
     assert sys.read_rekey_progress()["started"] is False
     operated.root.sys.seal()
-    assert sys.submit_unseal_keys(done["keys"])["sealed"] is False
+    assert sys.submit_unseal_keys(result["keys"])["sealed"] is False
 
 
 def test_generating_a_root_token_needs_a_quorum_and_the_otp(operated: Operated, new_server: Server) -> None:
@@ -217,15 +219,15 @@ def test_generating_a_root_token_needs_a_quorum_and_the_otp(operated: Operated, 
     assert operated.anonymous.generate_root_status["nonce"] == start["nonce"]
     assert sys.generate_root(operated.keys[0], start["nonce"])["progress"] == 1
 
-    done = sys.generate_root(operated.keys[1], start["nonce"])
+    result = sys.generate_root(operated.keys[1], start["nonce"])
 
-    assert done["complete"] is True
-    encoded = base64.b64decode(done["encoded_token"] + "==")
+    assert result["complete"] is True
+    encoded = base64.b64decode(result["encoded_token"] + "==")
     token = bytes(a ^ b for a, b in zip(encoded, start["otp"].encode(), strict=True)).decode()
     assert token != operated.root.token
-    made = hvac.Client(url=new_server.address, token=token)
-    assert made.auth.token.lookup_self()["data"]["policies"] == ["root"]
-    made.adapter.close()
+    new_root = hvac.Client(url=new_server.address, token=token)
+    assert new_root.auth.token.lookup_self()["data"]["policies"] == ["root"]
+    new_root.adapter.close()
 
 
 def test_generating_a_root_token_can_be_cancelled(operated: Operated) -> None:

@@ -1,4 +1,6 @@
-"""hvac on policies, mounts, auth methods and capabilities, and the exceptions that it makes of our statuses."""
+"""hvac against policies, mounts, auth methods and capabilities, and the exceptions that it raises for error
+statuses.
+"""
 
 from __future__ import annotations
 
@@ -195,12 +197,12 @@ class TestCapabilities:
         }
         paths = list(expected)
         accessor = limited.auth.token.lookup_self()["data"]["accessor"]
-        for answer in (
+        for response in (
             limited.sys.get_capabilities(paths),
             root.sys.get_capabilities(paths, token=limited.token),
             root.sys.get_capabilities(paths, accessor=accessor),
         ):
-            assert {path: answer["data"][path] for path in paths} == expected
+            assert {path: response["data"][path] for path in paths} == expected
         assert root.sys.get_capabilities(["anything"])["data"]["capabilities"] == ["root"]
 
     def test_what_a_policy_allows_is_what_happens(self, root: hvac.Client, limited: hvac.Client, name: str) -> None:
@@ -228,7 +230,7 @@ class TestCapabilities:
 
 
 class TestErrors:
-    """Each status arrives as hvac's own exception, with our text in it."""
+    """hvac raises the matching exception for each status, with the server's error message."""
 
     def test_forbidden(self, dev_server: Server) -> None:
         client = hvac.Client(url=dev_server.address, token="wrong")
@@ -249,7 +251,7 @@ class TestErrors:
             root.write_data("sys/policies/acl/x", data={"wrong": "field"})
 
     def test_unsupported_operation(self, root: hvac.Client) -> None:
-        with pytest.raises(UnexpectedError, match="unsupported operation"):  # what hvac makes of a 405
+        with pytest.raises(UnexpectedError, match="unsupported operation"):  # hvac raises this for a 405.
             root.delete("sys/mounts")
 
     def test_an_address_without_a_server(self) -> None:
@@ -259,13 +261,13 @@ class TestErrors:
         client.adapter.close()
 
     def test_unknown_parameters_are_named_in_a_warning(self, root: hvac.Client, name: str) -> None:
-        answer = root.write_data(f"secret/data/{name}", data={"data": {"a": "b"}, "extra": "1"})
-        assert answer["warnings"] == ["Endpoint ignored these unrecognized parameters: [extra]"]
+        response = root.write_data(f"secret/data/{name}", data={"data": {"a": "b"}, "extra": "1"})
+        assert response["warnings"] == ["Endpoint ignored these unrecognized parameters: [extra]"]
 
     def test_no_warning_about_what_hvac_always_sends(self, root: hvac.Client, name: str) -> None:
         root.sys.enable_secrets_engine("ssh", path=name)
-        made = root.secrets.ssh.create_role("r", key_type="otp", default_user="ann", mount_point=name)
-        assert made.status_code == 204  # with a warning, hvac would return a dict
+        response = root.secrets.ssh.create_role("r", key_type="otp", default_user="ann", mount_point=name)
+        assert response.status_code == 204  # with a warning, hvac would return a dict
         root.sys.disable_secrets_engine(name)
 
     @pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)  # OpenBao has no okta
@@ -274,10 +276,10 @@ class TestErrors:
         assert root.auth.okta.register_user("ann", mount_point=name).status_code == 204
         root.sys.disable_auth_method(name)
 
-    @pytest.mark.not_vault  # which ignores them
+    @pytest.mark.not_vault  # Vault ignores the namespace header.
     def test_namespaces_that_do_not_exist(self, dev_server: Server) -> None:
         client = hvac.Client(url=dev_server.address, token=dev_server.token)
-        client.write("sys/namespaces/one")  # where there has never been any, Caveau ignores them
+        client.write("sys/namespaces/one")  # Caveau ignores the header until a namespace has been created.
         client.adapter.namespace = "no-such-namespace"
         with pytest.raises(VaultError):
             client.auth.token.lookup_self()

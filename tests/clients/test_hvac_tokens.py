@@ -1,4 +1,4 @@
-"""hvac on the token auth method."""
+"""hvac against the token auth method."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from ..peers import Server
 
 @pytest.fixture
 def login(dev_server: Server) -> Iterator[Callable[[str], hvac.Client]]:
-    """A client with another token."""
-    made: list[hvac.Client] = []
+    """A factory for hvac clients that use a given token."""
+    clients: list[hvac.Client] = []
 
     def client(token: str) -> hvac.Client:
-        made.append(hvac.Client(url=dev_server.address, token=token))
-        return made[-1]
+        clients.append(hvac.Client(url=dev_server.address, token=token))
+        return clients[-1]
 
     yield client
-    for each in made:
-        each.adapter.close()
+    for open_client in clients:
+        open_client.adapter.close()
 
 
 Login = Callable[[str], hvac.Client]
@@ -67,12 +67,12 @@ def test_default_policy_can_be_left_out(root: hvac.Client, name: str) -> None:
 
 def test_an_orphan_outlives_its_maker_and_a_child_does_not(root: hvac.Client, login: Login, name: str) -> None:
     root.sys.create_or_update_policy(name, 'path "auth/token/*" { capabilities = ["create", "update", "sudo"] }')
-    maker = root.auth.token.create(policies=[name])["auth"]["client_token"]
-    child = login(maker).auth.token.create(policies=["default"])["auth"]["client_token"]
-    orphan = login(maker).auth.token.create_orphan(policies=["default"])["auth"]
+    parent = root.auth.token.create(policies=[name])["auth"]["client_token"]
+    child = login(parent).auth.token.create(policies=["default"])["auth"]["client_token"]
+    orphan = login(parent).auth.token.create_orphan(policies=["default"])["auth"]
     assert orphan["orphan"] is True
 
-    assert root.auth.token.revoke(maker).status_code == 204
+    assert root.auth.token.revoke(parent).status_code == 204
 
     assert login(orphan["client_token"]).is_authenticated()
     assert not login(child).is_authenticated()
@@ -82,15 +82,15 @@ def test_an_orphan_outlives_its_maker_and_a_child_does_not(root: hvac.Client, lo
 
 def test_revoking_and_orphaning_spares_the_children(root: hvac.Client, login: Login, name: str) -> None:
     root.sys.create_or_update_policy(name, 'path "auth/token/create" { capabilities = ["update"] }')
-    maker = root.auth.token.create(policies=[name])["auth"]["client_token"]
-    child = login(maker).auth.token.create(policies=["default"])["auth"]["client_token"]
+    parent = root.auth.token.create(policies=[name])["auth"]["client_token"]
+    child = login(parent).auth.token.create(policies=["default"])["auth"]["client_token"]
 
-    assert root.auth.token.revoke_and_orphan_children(maker).status_code == 204
+    assert root.auth.token.revoke_and_orphan_children(parent).status_code == 204
 
-    assert not login(maker).is_authenticated()
+    assert not login(parent).is_authenticated()
     assert login(child).auth.token.lookup_self()["data"]["orphan"] is True
     with pytest.raises(InvalidRequest):
-        root.auth.token.revoke_and_orphan_children(maker)
+        root.auth.token.revoke_and_orphan_children(parent)
 
 
 def test_a_token_revokes_itself(root: hvac.Client, login: Login) -> None:

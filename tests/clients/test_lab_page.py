@@ -1,4 +1,4 @@
-"""The page of an experiment, in a browser."""
+"""Browser tests for the HTML report of a ``caveau lab`` experiment."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ def test_an_election_to_watch(chromium, accessible, tmp_path):
     accessible()
     chromium.click("Step")
     assert chromium.run(CURRENT) != "From now on: partition n1 | n2 n3"
-    story = chromium.run("return list.map((event) => event.text)")
+    event_texts = chromium.run("return list.map((event) => event.text)")
     for part in ("could not commit its write", "n1 no longer leads", "would you vote for me", "is a candidate",
                  "votes for", "leads in term 2", "gets its answer"):  # fmt: skip
-        assert any(part in line for line in story), f"{part}: {story}"
+        assert any(part in line for line in event_texts), f"{part}: {event_texts}"
     chromium.sees("Raft, section 5.")
     chromium.run("choose(list.findIndex((event) => event.rule === 'vote')); zoom(0.01)")
     chromium.run("return new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
     middle = "const [a, b, c, d] = ends(list[shown].message); show(0); pick((a + c) / 2, (b + d) / 2)"
     chromium.run(f"{middle}; return shown")
     chromium.sees("A server votes for a single candidate in each term")
-    wide = "return view.to - view.from"
-    before = chromium.run(wide)
+    view_width = "return view.to - view.from"
+    before = chromium.run(view_width)
     chromium.click("Enlarge")
-    assert chromium.run(wide) < before * 0.6
+    assert chromium.run(view_width) < before * 0.6
     chromium.click("Play")
     chromium.click("Stop")
     chromium.click("Step back")

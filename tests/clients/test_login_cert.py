@@ -1,4 +1,4 @@
-"""``login -method=cert`` of both commands, over a listener that asks its clients for certificates."""
+"""``login -method=cert`` with ``bao`` and ``caveau``, over a listener that requests client certificates."""
 
 from __future__ import annotations
 
@@ -24,24 +24,28 @@ listener "tcp" {{
 """
 
 
-def write_certificates(folder: Path) -> None:
-    """Write the certificates of a server on this machine, of the client ``web``, and of a stranger, with their keys."""
+def write_certificates(directory: Path) -> None:
+    """Write certificates and keys for a local server, the client ``web``, and a client from an untrusted CA."""
     server = Identity("server", CA, names=[x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
-    (folder / "ca.pem").write_text(CA.pem)
-    between = Identity("between", CA, ca=True)  # only the client has its certificate
-    for name, identity in (("server", server), ("web", Identity("web", between)), ("stranger", Identity("web", OTHER))):
+    (directory / "ca.pem").write_text(CA.pem)
+    intermediate = Identity("between", CA, ca=True)  # Only the client has the intermediate's certificate.
+    for name, identity in (
+        ("server", server),
+        ("web", Identity("web", intermediate)),
+        ("stranger", Identity("web", OTHER)),
+    ):
         key = identity.key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
-        (folder / f"{name}.pem").write_text(identity.pem + between.pem)
-        (folder / f"{name}-key.pem").write_bytes(key)
+        (directory / f"{name}.pem").write_text(identity.pem + intermediate.pem)
+        (directory / f"{name}-key.pem").write_bytes(key)
 
 
 @pytest.fixture(scope="module")
 def home(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("certificates")
-    write_certificates(folder)
-    return folder
+    directory = tmp_path_factory.mktemp("certificates")
+    write_certificates(directory)
+    return directory
 
 
 @pytest.fixture(scope="module")
@@ -70,7 +74,7 @@ def test_the_certificate_is_the_login(home, address, program, tmp_path):
             env=clean_environment(tmp_path), capture_output=True, text=True,
         )  # fmt: skip
 
-    done = login("web")
-    assert done.returncode == 0, done.stderr
-    assert json.loads(done.stdout)["auth"]["token_policies"] == ["default", "p"]
+    result = login("web")
+    assert result.returncode == 0, result.stderr
+    assert json.loads(result.stdout)["auth"]["token_policies"] == ["default", "p"]
     assert login("stranger").returncode == 2

@@ -1,4 +1,4 @@
-"""Logins with a code of an authenticator app, by the commands ``bao`` and ``caveau``, at both servers."""
+"""Login MFA with TOTP codes, using the ``bao`` and ``caveau`` commands against both servers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ PROMPT = r":(\x1b\[0m)? "  # bao's is in colour
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """Ann, whose logins by the mount ``path`` need a code of ``app``; ``method`` is its id, ``name`` its name."""
+    """A user whose logins at the auth mount ``path`` need a TOTP code from ``app``.
+
+    ``method`` and ``name`` are the ID and the name of the MFA method.
+    """
 
     path: str
     method: str
@@ -46,12 +49,12 @@ def user(root: hvac.Client, name: str) -> User:
     accessor = root.sys.list_auth_methods()["data"][f"{path}/"]["accessor"]
     entity = root.secrets.identity.create_or_update_entity(name)["data"]["id"]
     root.secrets.identity.create_or_update_entity_alias("ann", entity, accessor)
-    made = root.write_data("identity/mfa/method/totp", data={"method_name": name, "issuer": "i"})
-    method = made["data"]["method_id"]
+    response = root.write_data("identity/mfa/method/totp", data={"method_name": name, "issuer": "i"})
+    method = response["data"]["method_id"]
     ids = {"method_id": method, "entity_id": entity}
     url = root.write_data("identity/mfa/method/totp/admin-generate", data=ids)["data"]["url"]
-    on = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
-    root.write_data(f"identity/mfa/login-enforcement/{name}", data=on)
+    enforcement = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
+    root.write_data(f"identity/mfa/login-enforcement/{name}", data=enforcement)
     return User(path, method, name, Totp(parse_qs(urlsplit(url).query)["secret"][0]))
 
 
@@ -66,34 +69,36 @@ def environment(dev_server: Server, tmp_path: Path) -> dict[str, str]:
 
 
 def test_login_asks_for_the_code(command: list[str], environment: dict[str, str], user: User, tmp_path: Path) -> None:
-    ours, theirs = pty.openpty()
+    controller, terminal = pty.openpty()
     arguments = ["login", "-method=userpass", f"-path={user.path}", "-field=token", "username=ann", "password=p"]
-    with subprocess.Popen([*command, *arguments], stdin=theirs, stdout=theirs, stderr=theirs, env=environment,
+    with subprocess.Popen([*command, *arguments], stdin=terminal, stdout=terminal, stderr=terminal, env=environment,
                           cwd=tmp_path, start_new_session=True) as process:  # fmt: skip
-        os.close(theirs)
+        os.close(terminal)
         try:
-            assert "totp" in until(ours, PROMPT)
-            os.write(ours, user.code.encode() + b"\n")
-            assert re.search(r"(hvs|s)\.[\w-]{24}", until(ours, "\x04"))
+            assert "totp" in until(controller, PROMPT)
+            os.write(controller, user.code.encode() + b"\n")
+            assert re.search(r"(hvs|s)\.[\w-]{24}", until(controller, "\x04"))
             assert process.wait(PATIENCE) == 0
         finally:
             process.kill()
-            os.close(ours)
+            os.close(controller)
 
 
 def until(terminal: int, end: str) -> str:
-    """What is shown on a terminal, up to a match of ``end`` or to its end."""
-    shown, deadline = "", time.monotonic() + PATIENCE
-    while not re.search(rf"{end}\Z", shown) and time.monotonic() < deadline:
+    """Read from a terminal until the output ends with a match of ``end``, the terminal closes or the timeout
+    expires.
+    """
+    output, deadline = "", time.monotonic() + PATIENCE
+    while not re.search(rf"{end}\Z", output) and time.monotonic() < deadline:
         if select.select([terminal], [], [], 0.1)[0]:
             try:
-                piece = os.read(terminal, 4096)
-            except OSError:  # nobody has the other end any more
+                chunk = os.read(terminal, 4096)
+            except OSError:  # The other side of the terminal has been closed.
                 break
-            if not piece:
+            if not chunk:
                 break
-            shown += piece.decode()
-    return shown
+            output += chunk.decode()
+    return output
 
 
 def test_login_in_one_request(command: list[str], environment: dict[str, str], user: User, tmp_path: Path) -> None:
@@ -109,12 +114,12 @@ def test_login_in_one_request(command: list[str], environment: dict[str, str], u
 
 def test_login_in_two_requests(command: list[str], environment: dict[str, str], user: User, tmp_path: Path) -> None:
     def write(path: str, body: str) -> dict:
-        done = subprocess.run([*command, "write", "-format=json", path, "-"], input=body,
+        result = subprocess.run([*command, "write", "-format=json", path, "-"], input=body,
                               capture_output=True, text=True, env=environment, cwd=tmp_path)  # fmt: skip
-        return orjson.loads(done.stdout)["auth"]
+        return orjson.loads(result.stdout)["auth"]
 
     requirement = write(f"auth/{user.path}/login/ann", '{"password": "p"}')["mfa_requirement"]
-    told = {"type": "totp", "id": user.method, "uses_passcode": True, "name": user.name}
-    assert requirement["mfa_constraints"] == {user.name: {"any": [told]}}
+    expected_method = {"type": "totp", "id": user.method, "uses_passcode": True, "name": user.name}
+    assert requirement["mfa_constraints"] == {user.name: {"any": [expected_method]}}
     body = {"mfa_request_id": requirement["mfa_request_id"], "mfa_payload": {user.method: [user.code]}}
     assert write("sys/mfa/validate", orjson.dumps(body).decode())["metadata"] == {"username": "ann"}

@@ -1,4 +1,4 @@
-"""``login -method=oidc`` of both commands, through a browser that comes back to them, and one that is elsewhere."""
+"""``login -method=oidc`` with ``bao`` and ``caveau``, with the callback going to the command or to the server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 @pytest.fixture
 def mount(root: hvac.Client, dev_server, name: str) -> tuple[str, hvac.Client]:
-    """The method, whose provider is the server itself, and somebody who is logged in there."""
+    """The path of an OIDC auth mount whose provider is the server itself, and a client logged in to that provider."""
     root.sys.enable_auth_method("userpass", path=f"{name}-up")
     root.auth.userpass.create_or_update_user("ada", "pw", policies=["default"], mount_point=f"{name}-up")
     user = hvac.Client(dev_server.address)
@@ -43,7 +43,7 @@ def mount(root: hvac.Client, dev_server, name: str) -> tuple[str, hvac.Client]:
 @pytest.mark.parametrize("program", ["bao", "caveau"])
 @pytest.mark.parametrize("mode", ["query", "form_post"])
 def test_a_browser_comes_back_to_the_command(mount, root: hvac.Client, dev_server, mode, program, tmp_path: Path):
-    """In the mode ``form_post`` it brings a form, which bao sends to the server before it asks for the token."""
+    """In ``form_post`` mode the browser posts a form, which bao forwards to the server before it requests the token."""
     name, user = mount
     config = root.read(f"auth/{name}/config")["data"]
     secret = root.read(f"identity/oidc/client/{name}")["data"]["client_secret"]
@@ -57,11 +57,11 @@ def test_a_browser_comes_back_to_the_command(mount, root: hvac.Client, dev_serve
         env=environment | {"PYTHONUNBUFFERED": "1"}, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
     )  # fmt: skip
     assert process.stderr is not None
-    url = next(found[0] for line in process.stderr if (found := re.search(r"https?://\S+authorize\S+", line)))
+    url = next(match[0] for line in process.stderr if (match := re.search(r"https?://\S+authorize\S+", line)))
     query = dict(parse_qsl(urlsplit(url).query))
-    back = user.write_data(f"identity/oidc/provider/{name}/authorize", data=query)
-    place, form = query["redirect_uri"], urlencode(back)
-    request = f"{place}?{form}" if mode == "query" else urllib.request.Request(place, form.encode())
+    authorization = user.write_data(f"identity/oidc/provider/{name}/authorize", data=query)
+    redirect_uri, form = query["redirect_uri"], urlencode(authorization)
+    request = f"{redirect_uri}?{form}" if mode == "query" else urllib.request.Request(redirect_uri, form.encode())
     with urllib.request.urlopen(request, timeout=30) as page:
         assert page.status == 200
     out, errors = process.communicate(timeout=60)
@@ -71,12 +71,12 @@ def test_a_browser_comes_back_to_the_command(mount, root: hvac.Client, dev_serve
 
 
 @pytest.mark.own_client
-@pytest.mark.not_vault  # its server only passes the browser on
+@pytest.mark.not_vault  # Vault's server only redirects the browser.
 @pytest.mark.parametrize("allowed", ["the server", "the command too"])
 def test_a_browser_comes_back_to_the_server_if_the_role_wants_that(mount, root, dev_server, allowed, tmp_path: Path):
     name, user = mount
-    own = f"{dev_server.address}/v1/auth/{name}/oidc/callback"
-    uris = [own] if allowed == "the server" else ["http://localhost:8250/oidc/callback", own]
+    server_callback = f"{dev_server.address}/v1/auth/{name}/oidc/callback"
+    uris = [server_callback] if allowed == "the server" else ["http://localhost:8250/oidc/callback", server_callback]
     root.write(f"identity/oidc/client/{name}", redirect_uris=uris, assignments="allow_all", key=name)
     root.write(
         f"auth/{name}/role/r", user_claim="sub", allowed_redirect_uris=uris, token_policies="p", callback_mode="direct",
@@ -89,11 +89,11 @@ def test_a_browser_comes_back_to_the_server_if_the_role_wants_that(mount, root, 
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
     )  # fmt: skip
     assert process.stderr is not None
-    url = next(found[0] for line in process.stderr if (found := re.search(r"https?://\S+authorize\S+", line)))
+    url = next(match[0] for line in process.stderr if (match := re.search(r"https?://\S+authorize\S+", line)))
     query = dict(parse_qsl(urlsplit(url).query))
-    assert query["redirect_uri"] == own
-    back = user.write_data(f"identity/oidc/provider/{name}/authorize", data=query)
-    with urllib.request.urlopen(f"{own}?{urlencode(back)}", timeout=30) as page:
+    assert query["redirect_uri"] == server_callback
+    authorization = user.write_data(f"identity/oidc/provider/{name}/authorize", data=query)
+    with urllib.request.urlopen(f"{server_callback}?{urlencode(authorization)}", timeout=30) as page:
         assert page.status == 200
     out, errors = process.communicate(timeout=60)
     assert process.returncode == 0, errors

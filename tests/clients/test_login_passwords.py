@@ -1,4 +1,4 @@
-"""Logins with hvac and both commands, with passwords that a real directory or RADIUS server checks."""
+"""Password logins against real LDAP and RADIUS servers, using hvac, ``bao`` and ``caveau``."""
 
 from __future__ import annotations
 
@@ -19,23 +19,24 @@ pytestmark = [pytest.mark.peer, pytest.mark.parametrize("dev_server", ["caveau"]
 
 @pytest.fixture
 def log_in(dev_server, name, tmp_path):
-    """Logs in to the method at ``name`` with both commands."""
+    """A function that tries a right and a wrong password at the auth mount ``name`` with both commands."""
 
     def log_in(method):
-        to = [f"-address={dev_server.address}", "-format=json"]
+        flags = [f"-address={dev_server.address}", "-format=json"]
         commands = (
-            [sys.executable, "-m", "caveau", "login", *to, "-no-store", f"-method={method}", f"-path={name}",
+            [sys.executable, "-m", "caveau", "login", *flags, "-no-store", f"-method={method}", f"-path={name}",
              "username=ann"],
-            [bao_binary(), "write", *to, f"auth/{name}/login/ann"],  # since 2.7, its login knows neither method
+            # Since 2.7, ``bao login`` supports neither method.
+            [bao_binary(), "write", *flags, f"auth/{name}/login/ann"],
         )  # fmt: skip
         for command in commands:
             for password, code in (("correct-horse", 0), ("wrong", 2)):
-                done = subprocess.run(
+                result = subprocess.run(
                     [*command, f"password={password}"], env=clean_environment(tmp_path), capture_output=True, text=True
                 )
-                assert done.returncode == code, done.stderr
+                assert result.returncode == code, result.stderr
                 if not code:
-                    assert json.loads(done.stdout)["auth"]["token_policies"] == ["default", "p"]
+                    assert json.loads(result.stdout)["auth"]["token_policies"] == ["default", "p"]
 
     return log_in
 
@@ -64,7 +65,7 @@ def test_radius(root, name, radius, log_in):
 
 def test_the_answers_are_those_of_openbao(dev_server, ldap, radius, tmp_path):
     if binary := os.environ.get("RECORD_BAO"):
-        with radius_server(tmp_path, signed=False) as port:  # its client does not sign requests
+        with radius_server(tmp_path, signed=False) as port:  # OpenBao's RADIUS client does not sign requests.
             recorded.record(binary, ldap_url=ldap.url, radius_port=str(port))
         ldap.set_password(MANAGER, MANAGER_PASSWORD)
     observed = recorded.replay_recorded(dev_server, ldap_url=ldap.url, radius_port=str(radius))

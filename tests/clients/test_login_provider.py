@@ -1,4 +1,4 @@
-"""``caveau login -method=oidc`` with a real browser, at a provider made with the library ``oidc-provider``."""
+"""``caveau login -method=oidc`` with a real browser and a provider built on the ``oidc-provider`` library."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def issuer(node: Path, callback: str) -> Iterator[str]:
 
 @pytest.fixture
 def mount(root: hvac.Client, name: str, issuer: str, callback: str) -> str:
-    """The method, with a role for browsers on the same machine and one for others."""
+    """The path of an OIDC auth mount with one role for a local browser and one for the device flow."""
     root.sys.enable_auth_method("oidc", path=name)
     client = {"oidc_client_id": "caveau", "oidc_client_secret": "the secret of caveau"}
     root.write(f"auth/{name}/config", oidc_discovery_url=issuer, default_role="people", **client)
@@ -45,27 +45,29 @@ def mount(root: hvac.Client, name: str, issuer: str, callback: str) -> str:
 
 @contextlib.contextmanager
 def logging_in(server, mount, home, **settings):
-    """Run the command. Yields what it tells the user, and a list that then contains its answer."""
-    told = [f"{name}={value}" for name, value in settings.items()]
+    """Run ``caveau login``. Yield its instructions to the user, and a list that holds the ``auth`` result after
+    exit.
+    """
+    arguments = [f"{name}={value}" for name, value in settings.items()]
     command = [sys.executable, "-m", "caveau", "login", "-no-store", "-format=json", "-method=oidc", f"-path={mount}"]
     environment = clean_environment(home) | {"VAULT_ADDR": server.address}
     with subprocess.Popen(
-        [*command, "skip_browser=true", *told],
+        [*command, "skip_browser=true", *arguments],
         env=environment,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
     ) as process:
-        said, answer = "", []
+        instructions, auth_results = "", []
         for line in process.stderr:
-            said += line
+            instructions += line
             if line.startswith("Waiting"):
                 break
         try:
-            yield said, answer
+            yield instructions, auth_results
             out, errors = process.communicate(timeout=60)
             assert process.returncode == 0, errors
-            answer.append(json.loads(out)["auth"])
+            auth_results.append(json.loads(out)["auth"])
         finally:
             process.kill()
 
@@ -79,24 +81,24 @@ def sign_in(page):
 
 def test_the_browser_returns_to_the_command(dev_server, root, mount, callback, chromium, tmp_path):
     port = callback.split(":")[2].partition("/")[0]
-    here = {"listenaddress": "127.0.0.1", "callbackhost": "127.0.0.1", "port": port}
-    with logging_in(dev_server, mount, tmp_path, **here) as (said, answer):
-        chromium.open(re.search(r"http://\S+", said)[0])
+    callback_settings = {"listenaddress": "127.0.0.1", "callbackhost": "127.0.0.1", "port": port}
+    with logging_in(dev_server, mount, tmp_path, **callback_settings) as (instructions, auth_results):
+        chromium.open(re.search(r"http://\S+", instructions)[0])
         sign_in(chromium)
         chromium.sees("Return to the terminal")
-    assert answer[0]["token_policies"] == ["default", "p"]
-    entity = root.secrets.identity.read_entity(answer[0]["entity_id"])["data"]
+    assert auth_results[0]["token_policies"] == ["default", "p"]
+    entity = root.secrets.identity.read_entity(auth_results[0]["entity_id"])["data"]
     assert entity["aliases"][0]["name"] == "ada@house.example"
 
 
 def test_a_browser_elsewhere(dev_server, mount, chromium, tmp_path):
-    with logging_in(dev_server, mount, tmp_path, role="tv", callbackmode="device") as (said, answer):
-        url = re.search(r"http://\S+", said)[0]
+    with logging_in(dev_server, mount, tmp_path, role="tv", callbackmode="device") as (instructions, auth_results):
+        url = re.search(r"http://\S+", instructions)[0]
         chromium.open(url)
-        chromium.forget()  # another login
+        chromium.forget()  # Start a new session at the provider.
         chromium.open(url)
-        chromium.sees(re.search(r"type (\S+)", said)[1])
+        chromium.sees(re.search(r"type (\S+)", instructions)[1])
         chromium.click("Continue")
         sign_in(chromium)
         chromium.sees("Sign-in Success")
-    assert answer[0]["metadata"]["role"] == "tv"
+    assert auth_results[0]["metadata"]["role"] == "tv"

@@ -1,4 +1,4 @@
-"""A program that uses node-vault: `node/session.js`, run by Node.js on a server that nobody has initialised."""
+"""Runs `node/session.js`, a node-vault client, against an uninitialised server."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ..peers import Server, clean_environment
 @pytest.mark.slow
 @pytest.mark.same_process("node")
 def test_the_life_of_a_server(node: Path, new_server: Server, tmp_path: Path) -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         ["node", node / "session.js", new_server.address],
         env=clean_environment(tmp_path),
         capture_output=True,
@@ -21,4 +21,4 @@ def test_the_life_of_a_server(node: Path, new_server: Server, tmp_path: Path) ->
         timeout=60,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr

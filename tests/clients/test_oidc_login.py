@@ -1,5 +1,7 @@
-"""Another application logs its user in through the server, with the libraries that such applications use:
-Authlib does the code flow with PKCE, PyJWT verifies what comes of it against the served keys."""
+"""The server as an OIDC provider for standard client libraries.
+
+Authlib runs the authorization code flow with PKCE, and PyJWT verifies the tokens against the published keys.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ CALLBACK = "https://app.example/callback"
 
 @pytest.fixture
 def user(root: hvac.Client, dev_server, name: str) -> Iterator[hvac.Client]:
-    """hvac as somebody who has logged in with a password."""
+    """An hvac client that has logged in with a password."""
     root.sys.enable_auth_method("userpass", path=name)
     root.auth.userpass.create_or_update_user("ada", "pw", policies=["default", "id-tokens"], mount_point=name)
     root.sys.create_or_update_policy("id-tokens", 'path "identity/oidc/token/*" { capabilities = ["read"] }')
@@ -35,7 +37,7 @@ def user(root: hvac.Client, dev_server, name: str) -> Iterator[hvac.Client]:
 
 @pytest.fixture
 def metadata(root: hvac.Client, dev_server, name: str) -> dict[str, Any]:
-    """What a provider with a scope and a fast key says of itself, read as an application would."""
+    """The discovery document of a provider with one scope and a key that is fast to generate."""
     root.write(f"identity/oidc/key/{name}", algorithm="ES256", allowed_client_ids="*")
     root.write(f"identity/oidc/scope/{name}", template='{"groups": {{identity.entity.groups.names}}}')
     root.write(f"identity/oidc/provider/{name}", scopes_supported=name, allowed_client_ids="*")
@@ -47,19 +49,21 @@ def metadata(root: hvac.Client, dev_server, name: str) -> dict[str, Any]:
 
 
 def register(root: hvac.Client, name: str, **params: Any) -> dict[str, Any]:
+    """Register an OIDC client and return its settings and credentials."""
     root.write(f"identity/oidc/client/{name}", redirect_uris=CALLBACK, assignments="allow_all", key=name, **params)
     client: dict[str, Any] = root.read(f"identity/oidc/client/{name}")["data"]
     return client
 
 
 def agree(user: hvac.Client, name: str, url: str) -> str:
-    """Do what the web page of the authorisation endpoint does; the URL that the browser is sent back to."""
+    """Authorize the request in ``url`` as the web UI would, and return the redirect URL."""
     query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(url).query))
-    given = user.write_data(f"identity/oidc/provider/{name}/authorize", data=query)
-    return f"{query['redirect_uri']}?{urllib.parse.urlencode(given)}"
+    authorization = user.write_data(f"identity/oidc/provider/{name}/authorize", data=query)
+    return f"{query['redirect_uri']}?{urllib.parse.urlencode(authorization)}"
 
 
 def verified(metadata: dict[str, Any], id_token: str, client_id: str) -> dict[str, Any]:
+    """Verify an ID token against the provider's published keys and return its claims."""
     key = jwt.PyJWKClient(metadata["jwks_uri"]).get_signing_key_from_jwt(id_token)
     return jwt.decode(id_token, key, algorithms=["ES256"], audience=client_id, issuer=metadata["issuer"])
 
@@ -79,16 +83,16 @@ def test_the_code_flow_with_pkce(root, user, metadata, name, method):
         url, state = app.create_authorization_url(
             metadata["authorization_endpoint"], code_verifier=verifier, nonce="n-0S6"
         )
-        back = agree(user, name, url)
+        redirect_url = agree(user, name, url)
         tokens = app.fetch_token(
-            metadata["token_endpoint"], authorization_response=back, state=state, code_verifier=verifier
+            metadata["token_endpoint"], authorization_response=redirect_url, state=state, code_verifier=verifier
         )
         claims = verified(metadata, tokens["id_token"], client["client_id"])
         assert (claims["nonce"], claims["groups"]) == ("n-0S6", [name])
         info = app.get(metadata["userinfo_endpoint"]).json()
         assert info == {"sub": claims["sub"], "groups": [name]}
         with pytest.raises(OAuthError, match="invalid_grant"):
-            app.fetch_token(metadata["token_endpoint"], authorization_response=back, code_verifier=verifier)
+            app.fetch_token(metadata["token_endpoint"], authorization_response=redirect_url, code_verifier=verifier)
 
 
 def test_a_stolen_code_is_worth_nothing_without_the_verifier(root, user, metadata, name):
@@ -98,9 +102,11 @@ def test_a_stolen_code_is_worth_nothing_without_the_verifier(root, user, metadat
         code_challenge_method="S256",
     ) as app:  # fmt: skip
         url, _ = app.create_authorization_url(metadata["authorization_endpoint"], code_verifier=generate_token(48))
-        back = agree(user, name, url)
+        redirect_url = agree(user, name, url)
         with pytest.raises(OAuthError, match="invalid_grant"):
-            app.fetch_token(metadata["token_endpoint"], authorization_response=back, code_verifier=generate_token(48))
+            app.fetch_token(
+                metadata["token_endpoint"], authorization_response=redirect_url, code_verifier=generate_token(48)
+            )
 
 
 def test_an_application_with_a_wrong_secret_gets_nothing(root, user, metadata, name):
@@ -130,7 +136,7 @@ def test_identity_tokens_with_hvac(root, user, dev_server, name):
     claims = jwt.decode(signed["token"], key, algorithms=["RS256"], audience=role["client_id"], issuer=issuer)
     assert claims["name"].startswith("entity_")
     tokens.rotate_named_key(name, verification_ttl="20m")
-    assert key.key_id in {each["kid"] for each in tokens.read_active_public_keys()["keys"]}
+    assert key.key_id in {jwk["kid"] for jwk in tokens.read_active_public_keys()["keys"]}
     tokens.configure_tokens_backend(issuer="https://id.example:8200")
     assert tokens.read_tokens_backend_configuration()["data"]["issuer"] == "https://id.example:8200"
     tokens.configure_tokens_backend(issuer="")

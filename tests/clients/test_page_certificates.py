@@ -1,4 +1,4 @@
-"""Certificates on the web page: from nothing to a certificate, and what belongs to an authority."""
+"""Certificates in the web UI: first-time setup, issuance, and the management of a CA's roles and issuers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 
 
 def offered(page: Browser, label: str) -> bytes:
-    """The content of the file that a link with this text saves."""
+    """Return the content of the file that the download link with this text saves."""
     link = "[...document.querySelectorAll('a[download]')].find((each) => each.textContent === arguments[0])"
     return unquote(page.run(f"return {link}.href", label).partition(",")[2]).encode()
 
@@ -38,15 +38,15 @@ def test_three_steps_lead_to_a_certificate_with_the_keyboard_of_a_phone(page, ac
         assert page.run("return document.documentElement.scrollWidth <= innerWidth")
     certificate = x509.load_pem_x509_certificate(offered(page, "Download the certificate"))
     key = load_pem_private_key(offered(page, "Download the key"), None)
-    authority = x509.load_pem_x509_certificate(page.run("return await (await fetch('/v1/pki/ca/pem')).text()").encode())
-    certificate.verify_directly_issued_by(authority)
+    ca = x509.load_pem_x509_certificate(page.run("return await (await fetch('/v1/pki/ca/pem')).text()").encode())
+    certificate.verify_directly_issued_by(ca)
     assert certificate.public_key() == key.public_key()
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["nas.home.lan"]
-    assert [str(each) for each in names.get_values_for_type(x509.IPAddress)] == ["192.168.0.5"]
+    assert [str(address) for address in names.get_values_for_type(x509.IPAddress)] == ["192.168.0.5"]
     assert (certificate.not_valid_after_utc - certificate.not_valid_before_utc).days == 90
-    limits = authority.extensions.get_extension_for_class(x509.NameConstraints).value
-    assert x509.DNSName("home.lan") in (limits.permitted_subtrees or ())
+    constraints = ca.extensions.get_extension_for_class(x509.NameConstraints).value
+    assert x509.DNSName("home.lan") in (constraints.permitted_subtrees or ())
     page.click("Download the key")
     page.click("Done")
     page.click("Revoke")
@@ -63,12 +63,12 @@ def test_three_steps_lead_to_a_certificate_with_the_keyboard_of_a_phone(page, ac
         until(lambda times=times: page.run("return asked.length") == times)
     page.click("Close")
     until(lambda: page.run("return asked.length") == 3)
-    assert load_pem_private_key(offered(page, "Download the key"), None)  # it is nowhere else
+    assert load_pem_private_key(offered(page, "Download the key"), None)  # The key is not stored anywhere else.
     page.click("Download the key")
     page.click("Close")
     until(lambda: page.run("return !document.querySelector('dialog')"))
     assert page.run("return asked.length") == 3
-    with page.as_phone():  # one that does not trust the authority yet
+    with page.as_phone():  # A phone that does not trust the CA yet.
         page.run("location.hash = '#/trust/pki'")
         page.sees("Certificate Trust Settings")
         accessible()
@@ -100,7 +100,7 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     role = page.run(read, root)
     assert (role["allowed_domains"], role["allow_subdomains"], role["max_ttl"]) == (["b.lan"], False, 36 * 3600)
     page.click("Turn ACME on")
-    page.click("Turn ACME off")  # so it is on
+    page.click("Turn ACME off")  # This button appears only when ACME is enabled.
     page.click("Close")
     order = "return (await (await fetch('/v1/second/acme/directory')).json()).newOrder"
     assert page.run(order) == f"{page_server.address}/v1/second/acme/new-order"

@@ -1,4 +1,4 @@
-"""The web page for people with few rights: it leads them to what they may use."""
+"""The web UI guides users with limited permissions to what they can access."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def cleaned(client) -> Iterator[None]:
     for policy in ("flat-guest", "flat-hall", "flat-safe"):
         client.sys.delete_policy(policy)
     client.delete("sys/namespaces/club")
-    client.delete("sys/namespaces/orchard")  # another one, because it takes a moment
+    client.delete("sys/namespaces/orchard")  # A separate namespace, because deleting one takes a moment.
 
 
 def test_rights_deep_in_a_mount_are_found(chromium, accessible, page_server, client):
@@ -152,12 +152,12 @@ def test_whether_a_secret_exists_decides_what_is_offered(chromium, page_server, 
     client.sys.enable_secrets_engine("kv-v2", path="flat")
     client.write_data("flat/data/rent", data={"data": {"username": "owner"}})
 
-    def visit(place: str, *capabilities: str) -> None:
+    def visit(path: str, *capabilities: str) -> None:
         rule = {"capabilities": ["read", *capabilities]}
         client.sys.create_or_update_policy("some", {"path": {"flat/data/*": rule}})
         token = client.auth.token.create(policies=["some"])["auth"]["client_token"]
         log_in(chromium, replace(page_server, token=token))
-        chromium.run("location.hash = arguments[0]", f"#/secrets/flat/{place}")
+        chromium.run("location.hash = arguments[0]", f"#/secrets/flat/{path}")
 
     visit("rent", "create")
     chromium.sees("owner")
@@ -275,12 +275,12 @@ def test_others_approve_that_a_secret_is_read(chromium, accessible, page_server,
     for name, person in (("ada", ada), ("bob", bob)):
         client.write_data(f"auth/flat/users/{name}", data={"password": "pass word", "token_policies": "flat-safe"})
         person.auth.userpass.login(name, "pass word", mount_point="flat")
-    keeper = bob.lookup_token()["data"]["entity_id"]
-    client.write_data("identity/group", data={"name": "flat-keepers", "member_entity_ids": [keeper]})
+    approver = bob.lookup_token()["data"]["entity_id"]
+    client.write_data("identity/group", data={"name": "flat-keepers", "member_entity_ids": [approver]})
 
     log_in(chromium, replace(page_server, token=ada.token))
     chromium.run("location.hash = '#/secrets/flat/'")
-    chromium.click("Copy the password of safe")  # which leads to how one gets it
+    chromium.click("Copy the password of safe")  # This opens the approval request.
     chromium.sees("Somebody else has to approve this first.")
     accessible()
     link = "return document.querySelector('input[readonly]').value"
@@ -292,10 +292,10 @@ def test_others_approve_that_a_secret_is_read(chromium, accessible, page_server,
     chromium.fill("Value", "ada")
     chromium.click("Save")
     chromium.sees("Somebody else has to approve this first.")
-    own = chromium.run(link)
-    bob.write("sys/control-group/authorize", accessor=own.rpartition("/")[2])
-    chromium.open(f"{page_server.address}/v1/sys/health")  # what was typed is gone
-    chromium.open(own)
+    approval_link = chromium.run(link)
+    bob.write("sys/control-group/authorize", accessor=approval_link.rpartition("/")[2])
+    chromium.open(f"{page_server.address}/v1/sys/health")  # Leaving the UI discards what was typed.
+    chromium.open(approval_link)
     accessible()
     chromium.click("Carry it out")
     chromium.sees("This is done now.")

@@ -1,4 +1,4 @@
-"""The import from password managers on the web page. ``ui/tests/import`` has each format."""
+"""Importing from password managers in the web UI. ``ui/tests/import`` covers the individual formats."""
 
 from __future__ import annotations
 
@@ -43,12 +43,12 @@ def test_an_export_is_written_without_changing_what_is_there(page, accessible, t
     page.run("location.hash = '#/secrets/secret/old/Home/Router'")
     page.click("Show password")
     page.sees("hunter2")
-    page.click("Copy totp")  # a code, and not its key
+    page.click("Copy totp")  # The UI offers the code, not the TOTP key.
     assert "JBSWY3DPEHPK3PXP" not in page.text
 
 
 def test_a_damaged_file_of_keepass_is_refused(page, tmp_path):
-    export = tmp_path / "keepass.xml"  # browsers read its beginning
+    export = tmp_path / "keepass.xml"  # Browsers parse the part before the damage.
     entry = "<Entry><String><Key>Title</Key><Value>Mail</Value></String></Entry>"
     export.write_text(f"<KeePassFile><Root><Group><Name>Home</Name>{entry}<Entry><Str")
     page.run("location.hash = '#/import'")
@@ -62,7 +62,7 @@ def test_the_columns_of_any_table_can_be_assigned(page, accessible, tmp_path):
     with page.as_phone():
         page.run("location.hash = '#/import'")
         page.upload("File", table)
-        page.sees("Müller")  # what is in the columns, before anything can be written
+        page.sees("Müller")  # A preview of the columns, shown before anything can be written.
         accessible()
         page.choose("Line 1", within="Names of the columns")
         page.choose("Name", within="Dienst")

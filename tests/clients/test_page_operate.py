@@ -1,4 +1,4 @@
-"""Snapshots, the audit log and the seal on the web page."""
+"""Snapshots, the audit log and sealing in the web UI."""
 
 from __future__ import annotations
 
@@ -93,12 +93,12 @@ def test_the_start_page_says_how_the_server_differs_from_its_files(page):
 
 
 def test_the_start_page_says_first_what_will_be_deleted(page):
-    folder = page.run("""
+    directory = page.run("""
         const headers = { "X-Vault-Token": "root" };
         await fetch("/v1/identity/group/name/old", { method: "POST", headers });
         return (await (await fetch("/v1/sys/applied/status", { headers })).json()).data.folders[1].path;
     """)
-    Path(folder, "new.yaml").write_text("# the server compares itself when a file has changed\n")
+    Path(directory, "new.yaml").write_text("# the server compares itself when a file has changed\n")
     state = """
         const answer = await fetch("/v1/sys/applied/status", { headers: { "X-Vault-Token": "root" } });
         return (await answer.json()).data.folders[1].deletions.length;
@@ -111,7 +111,7 @@ def test_the_start_page_says_first_what_will_be_deleted(page):
 
 
 def test_an_engine_is_enabled_and_used(page, accessible):
-    """The page has no code for this engine: it reads the description of its API."""
+    """The UI has no code specific to this engine; it builds its forms from the engine's API description."""
     page.click("Engines")
     page.click("Enable a secrets engine")
     page.choose("One-time codes (totp)")

@@ -1,4 +1,4 @@
-"""What the web page does with whole secrets and mounts."""
+"""Operations on whole secrets and mounts in the web UI."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 
 
 def confirm(page, label: str) -> None:
-    """Click a button, and the same one in the question that follows."""
+    """Click a button, and then the button with the same label in the confirmation dialog."""
     page.click(label)
     page.sees("Cancel")
     page.click(label)
@@ -114,7 +114,7 @@ def test_a_folder_is_renamed_and_a_secret_copied(page, client, accessible):
     page.press("Enter")
     page.sees("Moved to secret/archive.")
     page.click("web")
-    page.click("Remove web from your favourites")  # it has followed
+    page.click("Remove web from your favourites")  # The favourite has followed the move.
     page.click("Move, rename or copy web")
     page.fill("New path", "secret/work/")
     page.click("Copy instead")
@@ -149,7 +149,7 @@ def test_large_text_on_a_phone_leaves_the_menu_in_reach(page, client, page_serve
     client.write("home-ca/roles/server", allow_any_name=True, ttl="72h")
     client.write("home-ca/issue/server", common_name="nas.home.internal")
     with page.as_phone(text_size=32, width=320):
-        for place in (
+        for route in (
             "start",
             "secrets/secret/post",
             f"secrets/secret/{long}/{long}",
@@ -159,12 +159,12 @@ def test_large_text_on_a_phone_leaves_the_menu_in_reach(page, client, page_serve
             "engines",
             "snapshots",
         ):
-            page.open(f"{page_server.address}/ui/#/{place}")
+            page.open(f"{page_server.address}/ui/#/{route}")
             page.click("More")
             page.sees("Engines")
             page.click("More")
             until(lambda: "Loading…" not in page.text)
-            assert page.run("return document.documentElement.scrollWidth <= screen.width"), place
+            assert page.run("return document.documentElement.scrollWidth <= screen.width"), route
     client.sys.disable_secrets_engine("home-ca")
     client.delete("secret/metadata/post")
     client.delete(f"secret/metadata/{long}/{long}")

@@ -1,4 +1,4 @@
-"""One-time links on the web page."""
+"""One-time share links in the web UI."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ LINK = "return document.querySelector('input[readonly]').value"
 
 
 def visit(page: Browser, link: str) -> None:
-    """Open a link as somebody who has no account."""
+    """Open a link as an anonymous user."""
     page.run("sessionStorage.clear()")
     page.open("about:blank")
     page.open(link)

@@ -29,7 +29,7 @@ def client(server):
 
 
 def scanned_code(page):
-    """The current code of the key that the page shows."""
+    """Return the current TOTP code for the key that the UI shows."""
     page.sees("Scan this with")
     url = page.run("return document.querySelector('a[href^=otpauth]').href")
     app = Totp(parse_qs(urlsplit(url).query)["secret"][0])
@@ -37,6 +37,7 @@ def scanned_code(page):
 
 
 def saved_codes(page):
+    """Read the recovery codes that the UI shows, confirm that they are saved and return them."""
     page.sees("They are shown only now")
     codes = page.run("return document.querySelector('form pre').textContent").split()
     page.click("I have saved the codes")
@@ -85,12 +86,12 @@ def test_an_administrator_turns_it_on_loses_the_phone_and_turns_it_off(chromium,
 
 
 def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chromium, accessible, server, client, node):
-    back = f"{server.address}/ui/vault/auth/oidc/oidc/callback"
-    with openid_provider(node, back) as issuer:
+    callback = f"{server.address}/ui/vault/auth/oidc/oidc/callback"
+    with openid_provider(node, callback) as issuer:
         client.sys.enable_auth_method("oidc", description="House account", config={"listing_visibility": "unauth"})
         secret = {"oidc_client_id": "caveau", "oidc_client_secret": "the secret of caveau"}
         client.write("auth/oidc/config", oidc_discovery_url=issuer, default_role="people", **secret)
-        client.write("auth/oidc/role/people", user_claim="sub", allowed_redirect_uris=back)
+        client.write("auth/oidc/role/people", user_claim="sub", allowed_redirect_uris=callback)
 
         def go_to_provider():
             log_out(chromium, server)
@@ -114,7 +115,7 @@ def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chrom
         until(lambda: client.read("identity/mfa/login-enforcement/two-factor-required"))
         chromium.sees("2FA not set up")
 
-        go_to_provider()  # which still knows the user
+        go_to_provider()  # The user still has a session at the provider.
         chromium.fill("Code for authenticator", scanned_code(chromium))
         accessible()
         chromium.click("Log in")

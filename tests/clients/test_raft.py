@@ -1,4 +1,4 @@
-"""Real clients at a cluster of two nodes, each a process: the operator's commands of bao and Caveau, and hvac."""
+"""The operator commands of ``bao`` and ``caveau``, and hvac, against a cluster of two server processes."""
 
 from __future__ import annotations
 
@@ -35,24 +35,28 @@ listener "tcp" {
 
 
 class Nodes:
+    """Two servers, of which the first is initialised and unsealed, and the second has not joined yet."""
+
     def __init__(self, first: Server, second: Server) -> None:
         self.first, self.second = first, second
         self.client = hvac.Client(url=first.address)
-        made = self.client.sys.initialize(secret_shares=1, secret_threshold=1)
-        self.key, self.token = made["keys"][0], made["root_token"]
+        init_response = self.client.sys.initialize(secret_shares=1, secret_threshold=1)
+        self.key, self.token = init_response["keys"][0], init_response["root_token"]
         self.client.token = self.token
         self.client.sys.submit_unseal_key(self.key)
 
     def run(self, command: str, *arguments: str, at: Server | None = None, program: str = "caveau") -> Any:
-        """The exit code, output and errors of a command."""
+        """Run a command against the server ``at`` (by default the first) and return its exit code, stdout and
+        stderr.
+        """
         argv = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
         address = (at or self.first).address
-        kept = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_"))}
+        inherited = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_"))}
         environment = {f"{p}_{k}": v for p in ("BAO", "VAULT") for k, v in (("ADDR", address), ("TOKEN", self.token))}
-        done = subprocess.run(
-            [*argv, *command.split(), *arguments], env=kept | environment, capture_output=True, text=True
+        result = subprocess.run(
+            [*argv, *command.split(), *arguments], env=inherited | environment, capture_output=True, text=True
         )
-        return done.returncode, done.stdout, done.stderr
+        return result.returncode, result.stdout, result.stderr
 
     def voters(self) -> set[str]:
         servers = self.client.sys.read_raft_config()["data"]["config"]["servers"]
@@ -70,19 +74,19 @@ def nodes() -> Iterator[Nodes]:
         _from_config(CAVEAU, CONFIG.replace("NODE", "first")) as first,
         _from_config(CAVEAU, CONFIG.replace("NODE", "second")) as second,
     ):
-        made = Nodes(first, second)
+        cluster = Nodes(first, second)
         try:
-            yield made
+            yield cluster
         finally:
-            made.client.adapter.close()
+            cluster.client.adapter.close()
 
 
 @pytest.mark.parametrize("program", ["caveau", pytest.param("bao", marks=pytest.mark.peer)])
 def test_a_cluster_is_made_looked_at_and_taken_apart_with_the_commands(nodes: Nodes, program: str) -> None:
     run = nodes.run
     assert run("operator raft autopilot set-config", "-server-stabilization-time=1s", program=program)[0] == 0
-    shown = json.loads(run("operator raft autopilot get-config", "-format=json", program=program)[1])
-    assert shown["server_stabilization_time"] == "1s"
+    config = json.loads(run("operator raft autopilot get-config", "-format=json", program=program)[1])
+    assert config["server_stabilization_time"] == "1s"
     code, out, _ = run("operator raft join", nodes.first.address, at=nodes.second, program=program)
     assert (code, out.split()) == (0, ["Key", "Value", "---", "-----", "Joined", "true"])
     run("operator unseal", nodes.key, at=nodes.second, program=program)
@@ -103,7 +107,8 @@ def test_a_cluster_is_made_looked_at_and_taken_apart_with_the_commands(nodes: No
     assert run("operator raft promote", "second", program=program)[0] == 0
     assert run("operator step-down", program=program)[0] == 0
     until(lambda: nodes.health(nodes.second) == 200)
-    until(lambda: nodes.second.address in run("status", program=program)[1])  # which the first node has to ask for
+    # The first node has to request the new leader's address.
+    until(lambda: nodes.second.address in run("status", program=program)[1])
     assert "standby" in run("status", program=program)[1]
     assert run("operator raft remove-peer", "first", at=nodes.second, program=program)[0] == 0
     code, out, _ = run("operator raft list-peers", at=nodes.second, program=program)
@@ -133,13 +138,13 @@ def test_a_machine_joins_with_a_token_from_a_file(nodes: Nodes, tmp_path: Path) 
     file.write_text(json.loads(out)["data"]["join_token"] + "\n")
     arguments = (f"-join-token-file={file}", nodes.first.address)
     assert nodes.run("operator raft join", *arguments, at=nodes.second)[0] == 0
-    until(lambda: nodes.health(nodes.second) == 503)  # sealed, and not uninitialized any more
+    until(lambda: nodes.health(nodes.second) == 503)  # Sealed, and no longer uninitialized.
     nodes.run("operator unseal", nodes.key, at=nodes.second)
     until(lambda: nodes.health(nodes.second) in (429, 473))
 
 
 def test_the_tutorial_for_a_first_server(tmp_path: Path, environment: dict[str, str]) -> None:
-    """Typed into a shell where ``vault`` is Caveau's program."""
+    """Run the tutorial in a shell in which ``vault`` is the ``caveau`` binary."""
     port = free_port()
     (tmp_path / "config.hcl").write_text(f"""
 storage "raft" {{
@@ -154,7 +159,7 @@ api_addr = "http://127.0.0.1:{port}"
 cluster_addr = "https://127.0.0.1:{port + 1}"
 ui = true
 """)
-    shown = run(f"""
+    output = run(f"""
         mkdir -p ./vault/data
         vault server -config=config.hcl >server.log 2>&1 &
         trap 'kill $!; wait' EXIT
@@ -172,6 +177,6 @@ ui = true
         vault operator raft autopilot get-config
         vault operator seal
     """, tmp_path, environment)  # fmt: skip
-    assert "nodes that restart are not removed" in " ".join(shown.split())
-    assert "Cleanup Dead Servers                  true" in shown
-    assert shown.endswith("Success! Vault is sealed.\n")
+    assert "nodes that restart are not removed" in " ".join(output.split())
+    assert "Cleanup Dead Servers                  true" in output
+    assert output.endswith("Success! Vault is sealed.\n")

@@ -1,4 +1,4 @@
-"""Real clients at three real nodes: what operators do with a cluster, on Caveau and, to prove it, on OpenBao."""
+"""Operator tasks with real clients on a cluster of three processes, on Caveau and, for validation, on OpenBao."""
 
 from __future__ import annotations
 
@@ -29,11 +29,12 @@ def test_the_leader_itself_is_removed(product: str, tmp_path: Path) -> None:
 
 def test_a_removed_leader_says_so_until_it_joins_anew(tmp_path: Path) -> None:
     with three(tmp_path) as cluster:
-        a, told = cluster.nodes["a"], "node a was removed from the cluster"
+        a, message = cluster.nodes["a"], "node a was removed from the cluster"
         a.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
         a.client.secrets.kv.v1.create_or_update_secret("x", {"v": "1"}, mount_point="kv")
-        done = cluster.run("b", "operator raft remove-peer", "a", program="caveau")  # passed on there and back
-        assert done == (0, "Peer removed successfully!\n", ""), done[2]
+        # Forwarded to the leader, which must still respond.
+        result = cluster.run("b", "operator raft remove-peer", "a", program="caveau")
+        assert result == (0, "Peer removed successfully!\n", ""), result[2]
         second = cluster.leader("b", "c")
         for _ in range(2):
             until(lambda: a.ask("sys/health")[0] == 530)
@@ -41,17 +42,17 @@ def test_a_removed_leader_says_so_until_it_joins_anew(tmp_path: Path) -> None:
             assert a.ask("sys/health")[1]["removed_from_cluster"] is True
             assert a.ask("sys/health?removedcode=299")[0] == 299
             assert a.ask("sys/seal-status")[1]["removed_from_cluster"] is True
-            status, answer = a.ask("kv/x", cluster.token)
-            assert (status, told in answer["errors"][0]) == (503, True)
-            assert told in a.log
+            status, response = a.ask("kv/x", cluster.token)
+            assert (status, message in response["errors"][0]) == (503, True)
+            assert message in a.log
             for command in ("operator unseal " + cluster.key, "operator raft join " + cluster.nodes[second].address):
                 code, _, error = cluster.run("a", command, program="caveau")
-                assert (code, told in error) == (2, True)
+                assert (code, message in error) == (2, True)
             code, out, _ = cluster.run("a", "status", program="caveau")
             assert code == 2
             assert ["Removed", "From", "Cluster", "true"] in [line.split() for line in out.splitlines()]
             a.stop()
-            a.start()  # and it says so again
+            a.start()  # The removal is still reported after a restart.
         a.stop()
         a.wipe()
         a.configure(cluster.nodes[second].port)
@@ -65,8 +66,8 @@ def test_the_last_node_of_three_says_what_is_missing(tmp_path: Path) -> None:
     with three(tmp_path) as cluster:
         for name in "bc":
             cluster.nodes[name].stop()
-        told = "this node does not reach 2 of the 3 voters, which its log names"
-        until(lambda: told in cluster.run("a", "policy read default", program="caveau")[2])
+        message = "this node does not reach 2 of the 3 voters, which its log names"
+        until(lambda: message in cluster.run("a", "policy read default", program="caveau")[2])
 
 
 @pytest.mark.peer
@@ -83,8 +84,8 @@ def test_the_commands_of_an_operator(tmp_path: Path) -> None:
         def state() -> dict[str, Any]:
             code, out, error = cluster.run("a", "operator raft autopilot state", "-format=json")
             assert code == 0, error
-            found: dict[str, Any] = json.loads(out)
-            return found
+            autopilot_state: dict[str, Any] = json.loads(out)
+            return autopilot_state
 
         until(lambda: state()["Healthy"] and state()["FailureTolerance"] == 1)
         assert (state()["Leader"], sorted(state()["Servers"]), sorted(state()["Voters"])) == (
@@ -106,7 +107,7 @@ def test_the_commands_of_an_operator(tmp_path: Path) -> None:
         until(lambda: cluster.voters("a") == {"a", "b"})
         cluster.nodes["c"].stop()
         cluster.nodes["c"].wipe()
-        cluster.nodes["c"].configure(0)  # it is to be told
+        cluster.nodes["c"].configure(0)  # No node to join automatically; the command below names one.
         cluster.nodes["c"].start()
         code, out, _ = cluster.run("c", "operator raft join", cluster.nodes["a"].address)
         assert (code, out.split()[-2:]) == (0, ["Joined", "true"])
@@ -119,7 +120,7 @@ def test_the_calls_of_hvac(tmp_path: Path) -> None:
     with three(tmp_path) as cluster:
         a, b, c = (cluster.nodes[name].client for name in "abc")
         config = b.sys.read_raft_config()["data"]["config"]
-        assert {(each["node_id"], each["leader"], each["voter"]) for each in config["servers"]} == {
+        assert {(server["node_id"], server["leader"], server["voter"]) for server in config["servers"]} == {
             ("a", True, True), ("b", False, True), ("c", False, True)
         }  # fmt: skip
         a.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
@@ -145,5 +146,5 @@ def test_the_calls_of_hvac(tmp_path: Path) -> None:
 
 
 def _value(node: Node) -> str:
-    status, answer = node.ask("kv/x", str(node.client.token))
-    return str(answer["data"]["v"]) if status == 200 else ""
+    status, response = node.ask("kv/x", str(node.client.token))
+    return str(response["data"]["v"]) if status == 200 else ""

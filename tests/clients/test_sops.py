@@ -1,4 +1,4 @@
-"""The real ``sops`` with keys of a transit engine, on Caveau, and on OpenBao to prove that the tests tell the truth."""
+"""The real ``sops`` with transit keys, against Caveau and also against OpenBao to validate the tests."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ DECRYPTS = ENCRYPTS + ' path "{mount}/decrypt/team" {{ capabilities = ["update"]
 
 @dataclass
 class Sops:
-    """Runs ``sops`` in a folder, for whoever has a token."""
+    """Runs ``sops`` in a directory with a given token."""
 
     server: Server
     client: hvac.Client
@@ -55,16 +55,16 @@ class Sops:
         )  # fmt: skip
 
     def refusal(self, *words: str, token: str | None = None) -> str:
-        """What it says, without its line breaks and frames, when it fails."""
-        done = self.try_(*words, token=token)
-        assert done.returncode != 0
-        assert SECRET not in done.stdout
-        return " ".join(done.stderr.replace("|", " ").split())
+        """Run ``sops``, assert that it fails, and return its stderr without line breaks and borders."""
+        result = self.try_(*words, token=token)
+        assert result.returncode != 0
+        assert SECRET not in result.stdout
+        return " ".join(result.stderr.replace("|", " ").split())
 
     def __call__(self, *words: str, token: str | None = None) -> str:
-        done = self.try_(*words, token=token)
-        assert done.returncode == 0, (words, done.stderr)
-        return done.stdout
+        result = self.try_(*words, token=token)
+        assert result.returncode == 0, (words, result.stderr)
+        return result.stdout
 
     def write(self, name: str, text: str) -> str:
         (self.folder / name).write_text(text)
@@ -74,7 +74,7 @@ class Sops:
         return (self.folder / name).read_text()
 
     def person(self, name: str, policy: str) -> str:
-        """A token with one policy."""
+        """Create a policy and return a token that has it."""
         self.client.sys.create_or_update_policy(f"{self.mount}-{name}", policy.format(mount=self.mount))
         token: str = self.client.auth.token.create(policies=[f"{self.mount}-{name}"], display_name=name)["auth"][
             "client_token"
@@ -82,11 +82,12 @@ class Sops:
         return token
 
 
-def _on(server: Server, folder: Path, mount: str) -> Iterator[Sops]:
+def _on(server: Server, directory: Path, mount: str) -> Iterator[Sops]:
+    """Mount a transit engine with the key ``team`` and yield a ``sops`` runner for it."""
     client = hvac.Client(url=server.address, token=server.token)
     client.sys.enable_secrets_engine("transit", mount)
     client.secrets.transit.create_key("team", mount_point=mount)
-    yield Sops(server, client, mount, folder, server.token)
+    yield Sops(server, client, mount, directory, server.token)
     client.adapter.close()
 
 
@@ -109,7 +110,7 @@ def age(tmp_path: Path) -> tuple[str, Path]:
 
 @pytest.mark.parametrize("name_", FILES)
 def test_files_of_every_format(sops: Sops, name_: str) -> None:
-    """Encrypted, the names can be read and the values not; decrypted, it is the file that it was."""
+    """Encryption hides the values but not the keys, and decryption restores the original file."""
     sops.write(name_, FILES[name_])
     sops("encrypt", "--hc-vault-transit", sops.uri, "--in-place", name_)
     encrypted = sops.read(name_)
@@ -137,7 +138,7 @@ def test_a_file_is_edited(sops: Sops) -> None:
 
 
 def test_keys_are_rotated(sops: Sops) -> None:
-    """Of the file, by sops; and of the server, which leaves old files as they are."""
+    """sops rotates the file's data key. Rotating the transit key leaves existing files unchanged."""
     sops.write("app.yaml", FILES["app.yaml"])
     sops("encrypt", "--hc-vault-transit", sops.uri, "--in-place", "app.yaml")
     before = sops.read("app.yaml")
@@ -155,7 +156,7 @@ def test_keys_are_rotated(sops: Sops) -> None:
 
 
 def test_rules_say_what_is_encrypted_and_for_whom(sops: Sops, age: tuple[str, Path]) -> None:
-    """A Kubernetes secret of which only the values are hidden, and a folder that is for age as well."""
+    """Encrypt only the values of a Kubernetes secret, and encrypt one directory for an age recipient too."""
     recipient, identity = age
     rules = {
         "creation_rules": [
@@ -167,14 +168,15 @@ def test_rules_say_what_is_encrypted_and_for_whom(sops: Sops, age: tuple[str, Pa
     manifest = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"password": SECRET}}
     sops.write("secret.yaml", yaml.safe_dump(manifest))
     sops("encrypt", "-i", "secret.yaml")
-    shown = yaml.safe_load(sops.read("secret.yaml"))
-    assert shown["metadata"] == {"name": "db"}
-    assert shown["stringData"]["password"].startswith("ENC[AES256_GCM,")
+    encrypted = yaml.safe_load(sops.read("secret.yaml"))
+    assert encrypted["metadata"] == {"name": "db"}
+    assert encrypted["stringData"]["password"].startswith("ENC[AES256_GCM,")
     assert yaml.safe_load(sops("decrypt", "secret.yaml")) == manifest
     (sops.folder / "shared").mkdir()
     sops.write("shared/app.env", FILES["app.env"])
     sops("encrypt", "-i", "shared/app.env")
-    assert sops("decrypt", "shared/app.env") == FILES["app.env"]  # by transit: no identity is known
+    # Decrypted with transit, because no age identity is configured.
+    assert sops("decrypt", "shared/app.env") == FILES["app.env"]
     sops.refusal("decrypt", "shared/app.env", token="none")
     sops.settings["SOPS_AGE_KEY_FILE"] = str(identity)
     assert sops("decrypt", "shared/app.env", token="none") == FILES["app.env"]
@@ -212,7 +214,7 @@ def test_two_of_two_groups(sops: Sops, age: tuple[str, Path]) -> None:
 
 
 def test_a_policy_decides_who_decrypts(sops: Sops) -> None:
-    """One may encrypt and decrypt, another only encrypt; a token that is revoked decrypts no more."""
+    """One token may encrypt and decrypt, and another only encrypt. A revoked token can no longer decrypt."""
     reader, writer = sops.person("reader", DECRYPTS), sops.person("writer", ENCRYPTS)
     sops.write("app.yaml", FILES["app.yaml"])
     sops("encrypt", "--hc-vault-transit", sops.uri, "--in-place", "app.yaml", token=writer)
@@ -236,10 +238,10 @@ def test_every_decryption_is_in_the_audit_log(tmp_path: Path) -> None:
             sops.client.auth.token.revoke(reader)
             sops.refusal("decrypt", "app.yaml", token=reader)
             entries = [json.loads(line) for line in log.read_text().splitlines()]
-            asked = [e for e in entries if e["type"] == "request" and e["request"]["path"] == "sops/decrypt/team"]
-            answered = [e for e in entries if e["type"] == "response" and e["request"]["path"] == "sops/decrypt/team"]
-            assert [e["auth"]["display_name"] for e in asked if not e.get("error")] == ["token-reader"] * 3
-            assert len([e for e in asked + answered if e.get("error")]) >= 1  # of the revoked token
-            data_key = answered[0]["response"]["data"]["plaintext"]
+            requests = [e for e in entries if e["type"] == "request" and e["request"]["path"] == "sops/decrypt/team"]
+            responses = [e for e in entries if e["type"] == "response" and e["request"]["path"] == "sops/decrypt/team"]
+            assert [e["auth"]["display_name"] for e in requests if not e.get("error")] == ["token-reader"] * 3
+            assert len([e for e in requests + responses if e.get("error")]) >= 1  # of the revoked token
+            data_key = responses[0]["response"]["data"]["plaintext"]
             assert data_key.startswith("hmac-sha256:")
             assert yaml.safe_load(sops.read("app.yaml"))["sops"]["hc_vault"][0]["enc"] not in log.read_text()

@@ -1,6 +1,6 @@
-"""What one server encrypts, signs or authenticates the other decrypts or verifies, and backups go both ways.
+"""Transit interoperability with OpenBao: ciphertexts, signatures, HMACs and key backups work in both directions.
 
-Every kind of key and every option that OpenBao has. The summary after the tests says how much of each was exchanged.
+Covers every key type and option that OpenBao has. The summary after the test run shows the counts for each.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.same_process("tran
 
 
 class Side:
-    """One server with a transit engine."""
+    """A client for one server's transit engine. Calling it sends a request and returns the response's data."""
 
     def __init__(self, server: Server) -> None:
         self._connection = http.client.HTTPConnection(server.netloc, timeout=60)
@@ -41,8 +41,8 @@ class Side:
         with self._connection.getresponse() as response:
             text = response.read()
             assert response.status < 300, f"{verb} {path} {body} -> {response.status} {text!r}"
-            found: dict[str, Any] = (json.loads(text)["data"] if text else None) or {}
-            return found
+            data: dict[str, Any] = (json.loads(text)["data"] if text else None) or {}
+            return data
 
     def close(self) -> None:
         self._connection.close()
@@ -56,8 +56,8 @@ def sides() -> Iterator[dict[str, Side]]:
             public = other("GET", "wrapping_key")["public_key"]
             side("POST", "keys/wrapping-key-of-the-other/import", type="rsa-4096", public_key=public)
         yield both
-        for each in both.values():
-            each.close()
+        for client in both.values():
+            client.close()
 
 
 @pytest.mark.parametrize("row", ROWS, ids=str)
@@ -67,106 +67,115 @@ def test_exchange(sides: dict[str, Side], row: Row, record_property: Callable[[s
     record_property(EXCHANGED, outcome(row))
 
 
-def _exchanged(here: Side, there: Side, row: Row, origin: str) -> None:
-    """The key is made here and goes there; then each side understands what the other has made."""
+def _exchanged(source: Side, target: Side, row: Row, origin: str) -> None:
+    """Create a key on ``source``, transfer it to ``target``, and check that each server accepts the other's output."""
     name = "-".join([row.type, *([] if row.imported else row.note.split()), origin])
     settings = {"type": row.type, "exportable": True, "allow_plaintext_backup": True, **row.settings}
     size = {"key_size": 48} if row.type == "hmac" else {}
-    here("POST", f"keys/{name}", **settings | size | ({"derived": False} if row.imported else {}))
-    if here("GET", f"keys/{name}")["latest_version"] < VERSIONS[-1]:  # else made for another row
-        here("POST", f"keys/{name}/rotate")
+    source("POST", f"keys/{name}", **settings | size | ({"derived": False} if row.imported else {}))
+    # Otherwise the key was already created for another row.
+    if source("GET", f"keys/{name}")["latest_version"] < VERSIONS[-1]:
+        source("POST", f"keys/{name}/rotate")
     if row.imported:
-        wrapped = here("GET", f"byok-export/wrapping-key-of-the-other/{name}")["keys"]
-        # What is derived of an imported key is not what is derived of the one that was made.
+        wrapped = source("GET", f"byok-export/wrapping-key-of-the-other/{name}")["keys"]
+        # An imported key derives different keys than the original, so both servers must use the imported one.
         name = "-".join([row.type, *row.note.split(), origin])
-        there("POST", f"keys/{name}/import", ciphertext=wrapped["1"], **settings)
-        there("POST", f"keys/{name}/import_version", ciphertext=wrapped["2"])
-        here("POST", "restore", backup=there("GET", f"backup/{name}")["backup"])
+        target("POST", f"keys/{name}/import", ciphertext=wrapped["1"], **settings)
+        target("POST", f"keys/{name}/import_version", ciphertext=wrapped["2"])
+        source("POST", "restore", backup=target("GET", f"backup/{name}")["backup"])
     else:
-        there("POST", "restore", backup=here("GET", f"backup/{name}")["backup"])
-    assert _shape(here, name) == _shape(there, name)
-    assert _exported(here, row, name) == _exported(there, row, name)
-    for maker, user in ((here, there), (there, here)):
+        target("POST", "restore", backup=source("GET", f"backup/{name}")["backup"])
+    assert _shape(source, name) == _shape(target, name)
+    assert _exported(source, row, name) == _exported(target, row, name)
+    for producer, consumer in ((source, target), (target, source)):
         for version in VERSIONS:
-            _encrypted(maker, user, row, name, version)
-            _signed(maker, user, row, name, version)
-            _authenticated(maker, user, row, name, version)
+            _encrypted(producer, consumer, row, name, version)
+            _signed(producer, consumer, row, name, version)
+            _authenticated(producer, consumer, row, name, version)
 
 
 def _shape(side: Side, name: str) -> dict[str, Any]:
-    shown = side("GET", f"keys/{name}")
-    for each in ("backup_info", "restore_info"):
-        shown.pop(each, None)
-    for number, version in shown.get("keys", {}).items():  # of an import it is the time of that
-        shown["keys"][number] = version["public_key"] if isinstance(version, dict) else None
-    return shown
+    """Return a key's description without the fields that differ between servers, such as timestamps."""
+    key_info = side("GET", f"keys/{name}")
+    for field_name in ("backup_info", "restore_info"):
+        key_info.pop(field_name, None)
+    # For an imported key, the creation time is the time of the import.
+    for number, version in key_info.get("keys", {}).items():
+        key_info["keys"][number] = version["public_key"] if isinstance(version, dict) else None
+    return key_info
 
 
 def _exported(side: Side, row: Row, name: str) -> list[Any]:
+    """Return the exports of the key for every export type that applies to it."""
     kinds = {"encryption-key": row.encrypt, "signing-key": row.sign, "public-key": row.sign}
-    found = [side("GET", f"export/{kind}/{name}")["keys"] for kind, asked in kinds.items() if asked]
-    return [*found, side("GET", f"export/hmac-key/{name}")["keys"]]
+    exports = [side("GET", f"export/{kind}/{name}")["keys"] for kind, operations in kinds.items() if operations]
+    return [*exports, side("GET", f"export/hmac-key/{name}")["keys"]]
 
 
-def _encrypted(maker: Side, user: Side, row: Row, name: str, version: int) -> None:
+def _encrypted(producer: Side, consumer: Side, row: Row, name: str, version: int) -> None:
     for options in row.encrypt:
-        made = maker("POST", f"encrypt/{name}", plaintext=MESSAGE, key_version=version, **options)["ciphertext"]
-        assert made.startswith(f"vault:v{version}:")
-        assert user("POST", f"decrypt/{name}", ciphertext=made, **options)["plaintext"] == MESSAGE
+        ciphertext = producer("POST", f"encrypt/{name}", plaintext=MESSAGE, key_version=version, **options)[
+            "ciphertext"
+        ]
+        assert ciphertext.startswith(f"vault:v{version}:")
+        assert consumer("POST", f"decrypt/{name}", ciphertext=ciphertext, **options)["plaintext"] == MESSAGE
         if row.note == "convergent":
-            again = user("POST", f"encrypt/{name}", plaintext=MESSAGE, key_version=version, **options)
-            assert again["ciphertext"] == made
-        batch = maker("POST", f"encrypt/{name}", batch_input=[{"plaintext": MESSAGE, **options}] * 2)["batch_results"]
-        items = [{"ciphertext": each["ciphertext"], **options} for each in batch]
-        opened = user("POST", f"decrypt/{name}", batch_input=items)["batch_results"]
-        assert [each["plaintext"] for each in opened] == [MESSAGE] * 2
-        data_key = maker("POST", f"datakey/plaintext/{name}", key_version=version, **options)
-        opened = user("POST", f"decrypt/{name}", ciphertext=data_key["ciphertext"], **options)
-        assert opened["plaintext"] == data_key["plaintext"]
+            reencrypted = consumer("POST", f"encrypt/{name}", plaintext=MESSAGE, key_version=version, **options)
+            assert reencrypted["ciphertext"] == ciphertext
+        batch = producer("POST", f"encrypt/{name}", batch_input=[{"plaintext": MESSAGE, **options}] * 2)[
+            "batch_results"
+        ]
+        items = [{"ciphertext": item["ciphertext"], **options} for item in batch]
+        decrypted = consumer("POST", f"decrypt/{name}", batch_input=items)["batch_results"]
+        assert [item["plaintext"] for item in decrypted] == [MESSAGE] * 2
+        data_key = producer("POST", f"datakey/plaintext/{name}", key_version=version, **options)
+        decrypted = consumer("POST", f"decrypt/{name}", ciphertext=data_key["ciphertext"], **options)
+        assert decrypted["plaintext"] == data_key["plaintext"]
         if "associated_data" not in options:
-            newer = user("POST", f"rewrap/{name}", ciphertext=made, **options)["ciphertext"]
-            assert maker("POST", f"decrypt/{name}", ciphertext=newer, **options)["plaintext"] == MESSAGE
+            rewrapped = consumer("POST", f"rewrap/{name}", ciphertext=ciphertext, **options)["ciphertext"]
+            assert producer("POST", f"decrypt/{name}", ciphertext=rewrapped, **options)["plaintext"] == MESSAGE
 
 
-def _signed(maker: Side, user: Side, row: Row, name: str, version: int) -> None:
+def _signed(producer: Side, consumer: Side, row: Row, name: str, version: int) -> None:
     for options in row.sign:
-        asked = {"input": MESSAGE, **options}
-        made = maker("POST", f"sign/{name}", key_version=version, **asked)["signature"]
-        assert made.startswith(f"vault:v{version}:")
-        assert user("POST", f"verify/{name}", signature=made, **asked)["valid"] is True, options
-        assert user("POST", f"verify/{name}", signature=made, **asked | {"input": _other(asked["input"])}) == {
-            "valid": False
-        }, options
+        params = {"input": MESSAGE, **options}
+        signature = producer("POST", f"sign/{name}", key_version=version, **params)["signature"]
+        assert signature.startswith(f"vault:v{version}:")
+        assert consumer("POST", f"verify/{name}", signature=signature, **params)["valid"] is True, options
+        assert consumer(
+            "POST", f"verify/{name}", signature=signature, **params | {"input": _other(params["input"])}
+        ) == {"valid": False}, options
 
 
 def _other(text: str) -> str:
-    return base64.b64encode(bytes(255 - each for each in base64.b64decode(text))).decode()
+    """Return a different base64 input of the same length."""
+    return base64.b64encode(bytes(255 - byte for byte in base64.b64decode(text))).decode()
 
 
-def _authenticated(maker: Side, user: Side, row: Row, name: str, version: int) -> None:
+def _authenticated(producer: Side, consumer: Side, row: Row, name: str, version: int) -> None:
     for options in row.hmac:
-        made = maker("POST", f"hmac/{name}", input=MESSAGE, key_version=version, **options)["hmac"]
-        assert user("POST", f"verify/{name}", input=MESSAGE, hmac=made, **options)["valid"] is True
-        assert user("POST", f"hmac/{name}", input=MESSAGE, key_version=version, **options)["hmac"] == made
+        mac = producer("POST", f"hmac/{name}", input=MESSAGE, key_version=version, **options)["hmac"]
+        assert consumer("POST", f"verify/{name}", input=MESSAGE, hmac=mac, **options)["valid"] is True
+        assert consumer("POST", f"hmac/{name}", input=MESSAGE, key_version=version, **options)["hmac"] == mac
 
 
 @pytest.mark.parametrize("type_", ["ecdsa-p256", "rsa-2048"])
 @pytest.mark.parametrize("first", ["Caveau", "OpenBao"])
 def test_certificates_are_in_backups(sides: dict[str, Side], type_: str, first: str) -> None:
-    here, there = sides[first], sides[{"Caveau": "OpenBao", "OpenBao": "Caveau"}[first]]
+    source, target = sides[first], sides[{"Caveau": "OpenBao", "OpenBao": "Caveau"}[first]]
     name = f"certified-{type_}-{first}".lower()
-    here("POST", f"keys/{name}", type=type_, exportable=True, allow_plaintext_backup=True)
-    chain = _certified(load_pem_x509_csr(here("POST", f"keys/{name}/csr")["csr"].encode()))
-    here("POST", f"keys/{name}/set-certificate", certificate_chain=chain)
-    there("POST", "restore", backup=here("GET", f"backup/{name}")["backup"])
-    for side in (here, there):
+    source("POST", f"keys/{name}", type=type_, exportable=True, allow_plaintext_backup=True)
+    chain = _certified(load_pem_x509_csr(source("POST", f"keys/{name}/csr")["csr"].encode()))
+    source("POST", f"keys/{name}/set-certificate", certificate_chain=chain)
+    target("POST", "restore", backup=source("GET", f"backup/{name}")["backup"])
+    for side in (source, target):
         assert side("GET", f"export/certificate-chain/{name}")["keys"] == {"1": chain.strip()}
         assert side("GET", f"keys/{name}")["keys"]["1"]["certificate_chain"].strip() == chain.strip()
-    assert there("POST", f"keys/{name}/csr")["csr"]
+    assert target("POST", f"keys/{name}/csr")["csr"]
 
 
 def _certified(request: x509.CertificateSigningRequest) -> str:
-    """A certificate for whoever asks, with that of its issuer, in PEM."""
+    """Issue a certificate for the CSR from a new CA, and return both certificates in PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "issuer")])
     begin = datetime.datetime.now(datetime.UTC)

@@ -1,5 +1,7 @@
-"""What Vault's tutorials for logins, identities and the agent do, typed into a shell where ``vault`` is Caveau's
-program, and into one where it is the real ``bao``. Each has a namespace of its own on the shared server."""
+"""Runs the commands of Vault's tutorials on auth methods, identity and the agent in a shell.
+
+Each runs once with ``caveau`` and once with the real ``bao`` as ``vault``, in its own namespace on the shared server.
+"""
 
 from __future__ import annotations
 
@@ -24,16 +26,16 @@ def shell(
     if request.param == "bao":
         (tmp_path / "bin" / "vault").unlink()
         (tmp_path / "bin" / "vault").symlink_to(bao_binary())
-    known = environment | {"VAULT_ADDR": dev_server.address, "VAULT_TOKEN": dev_server.token}
-    run(f"vault namespace create {name}", tmp_path, known)
-    known["VAULT_NAMESPACE"] = name
-    run("vault secrets enable -path=secret kv-v2", tmp_path, known)
-    return lambda script: run(script, tmp_path, known)
+    server_environment = environment | {"VAULT_ADDR": dev_server.address, "VAULT_TOKEN": dev_server.token}
+    run(f"vault namespace create {name}", tmp_path, server_environment)
+    server_environment["VAULT_NAMESPACE"] = name
+    run("vault secrets enable -path=secret kv-v2", tmp_path, server_environment)
+    return lambda script: run(script, tmp_path, server_environment)
 
 
 def test_first_steps(shell: Shell) -> None:
-    """Secrets with versions, tokens for few uses, and encryption for applications."""
-    shown = shell("""
+    """Versioned secrets, limited-use tokens and transit encryption."""
+    output = shell("""
         vault kv put -mount=secret press fruit=apple
         vault kv patch -mount=secret press crates=3
         vault kv delete -mount=secret press
@@ -52,12 +54,12 @@ def test_first_steps(shell: Shell) -> None:
         ! vault write transit/decrypt/orders ciphertext="$(cat first)" 2>old
         vault write -field=plaintext transit/decrypt/orders ciphertext="$(cat second)" | base64 -d
     """)
-    assert "crates    3\nfruit     apple\n" in shown
-    assert shown.endswith("12 apples\n")
+    assert "crates    3\nfruit     apple\n" in output
+    assert output.endswith("12 apples\n")
 
 
 def test_requests_are_limited_and_logged(shell: Shell, name: str, tmp_path: Path) -> None:
-    shown = shell(f"""
+    output = shell(f"""
         unset VAULT_NAMESPACE
         vault audit enable -path={name} file file_path=$PWD/audit.log
         vault write sys/quotas/config enable_rate_limit_audit_logging=true
@@ -70,10 +72,10 @@ def test_requests_are_limited_and_logged(shell: Shell, name: str, tmp_path: Path
         vault write sys/quotas/config enable_rate_limit_audit_logging=false
         vault audit disable {name}
     """)
-    assert 'request path \\"secret/data/press2\\": rate limit quota exceeded' in shown
+    assert 'request path \\"secret/data/press2\\": rate limit quota exceeded' in output
     entries = [json.loads(line) for line in (tmp_path / "audit.log").read_text().splitlines()]
-    refused = {entry["request"]["path"] for entry in entries if "quota exceeded" in entry.get("error", "")}
-    assert refused == {"secret/data/press2"}
+    rejected = {entry["request"]["path"] for entry in entries if "quota exceeded" in entry.get("error", "")}
+    assert rejected == {"secret/data/press2"}
 
 
 ORCHARD = """
@@ -93,9 +95,9 @@ vault read -format=json auth/approle/role/press/role-id | jq -r .data.role_id >r
 
 
 def test_an_application_logs_in(shell: Shell) -> None:
-    """With a secret id that only the application sees, because it is wrapped, and that works twice."""
+    """AppRole login with a response-wrapped secret ID that is limited to two uses."""
     shell(ORCHARD)
-    shown = shell("""
+    output = shell("""
         vault write auth/approle/role/press token_policies="press" token_ttl=1h token_max_ttl=4h secret_id_num_uses=2
         vault write -wrap-ttl=60s -force auth/approle/role/press/secret-id >wrapped
         WRAPPED=$(awk '/wrapping_token:/ {print $2}' wrapped)
@@ -110,13 +112,13 @@ def test_an_application_logs_in(shell: Shell) -> None:
         ! VAULT_TOKEN=$TOKEN vault kv delete secret/orchard/press 2>refused
         grep "permission denied" refused
     """)
-    assert 'policies                ["default" "press"]' in shown
-    assert "ripe" in shown
+    assert 'policies                ["default" "press"]' in output
+    assert "ripe" in output
 
 
 def test_secret_ids_of_ones_own_and_batch_tokens(shell: Shell) -> None:
     shell(ORCHARD)
-    shown = shell("""
+    output = shell("""
         vault write auth/approle/role/press/role-id role_id=the-press
         vault write auth/approle/role/press/custom-secret-id secret_id=pushed
         curl -s -H "X-Vault-Namespace: $VAULT_NAMESPACE" -d '{"role_id": "the-press", "secret_id": "pushed"}' \
@@ -127,12 +129,14 @@ def test_secret_ids_of_ones_own_and_batch_tokens(shell: Shell) -> None:
         ! vault token revoke "$(cat batch)" 2>refused
         VAULT_TOKEN=$(cat batch) vault kv get -field=user secret/orchard/press
     """)
-    assert "\nservice\n" in shown
-    assert " ".join(shown.split()).endswith("accessor n/a renewable false type batch ada")
+    assert "\nservice\n" in output
+    assert " ".join(output.split()).endswith("accessor n/a renewable false type batch ada")
 
 
 def test_one_person_with_two_accounts(shell: Shell) -> None:
-    """Both get the policies of the person and of her group, whose paths contain her name and the group's region."""
+    """Both accounts get the entity's and the group's policies, whose paths are templated with her name and its
+    region.
+    """
     shell("""
         vault policy write own - <<END
 path "secret/data/people/{{identity.entity.name}}/*" {
@@ -156,16 +160,16 @@ END
         vault write identity/group name="pickers" policies="region" member_entity_ids=$(cat entity) \
             metadata=region="north"
     """)
-    for place in ("office", "home"):
-        shown = shell(f"""
+    for mount in ("office", "home"):
+        output = shell(f"""
             unset VAULT_TOKEN
-            vault login -method=userpass -path={place} username=ada-{place} password=ripe
-            vault kv put secret/people/ada/{place} key=1
-            vault kv put secret/regions/north/{place} key=2
+            vault login -method=userpass -path={mount} username=ada-{mount} password=ripe
+            vault kv put secret/people/ada/{mount} key=1
+            vault kv put secret/regions/north/{mount} key=2
             vault token capabilities secret/data/people/eve/key
         """)
-        assert '["own" "region"]' in shown
-        assert shown.endswith("deny\n")
+        assert '["own" "region"]' in output
+        assert output.endswith("deny\n")
 
 
 PROVIDER = """
@@ -193,10 +197,10 @@ curl -s $VAULT_ADDR/v1/$VAULT_NAMESPACE/identity/oidc/provider/orchard/.well-kno
 
 
 def test_single_sign_on(shell: Shell) -> None:
-    """The server is the provider, and an application that trusts it, in which a group of the provider has a policy."""
+    """The server is both the OIDC provider and the relying party, where a provider group is mapped to a policy."""
     port = free_port()
     shell(f"CALLBACK=http://localhost:{port}/oidc/callback\n{PROVIDER}")
-    shown = shell(f"""
+    output = shell(f"""
         vault auth enable oidc
         vault write auth/oidc/config oidc_discovery_url="$(jq -r .issuer provider)" oidc_client_id="$(cat client-id)" \
             oidc_client_secret="$(cat client-secret)" default_role="reader"
@@ -220,11 +224,13 @@ def test_single_sign_on(shell: Shell) -> None:
         wait $!
         cat shown
     """)
-    assert '["default" "harvest" "reader"]' in shown
+    assert '["default" "harvest" "reader"]' in output
 
 
 def test_the_agent(shell: Shell, tmp_path: Path) -> None:
-    """It logs in with a wrapped secret id, keeps a token and a file for applications, and answers them without one."""
+    """The agent logs in with a wrapped secret ID, writes a token and a template, and proxies requests that have no
+    token.
+    """
     port = free_port()
     shell(ORCHARD)
     (tmp_path / "press.tmpl").write_text(
@@ -261,7 +267,7 @@ template {{
   destination = "press.json"
 }}
 """)
-    shown = shell(f"""
+    output = shell(f"""
         vault write -f -wrap-ttl=5m -field=wrapping_token auth/approle/role/press/secret-id >wrapped-secret-id
         vault agent -config=agent.hcl >agent.log 2>&1 &
         trap 'kill $!; wait' EXIT
@@ -278,13 +284,13 @@ template {{
         cmp first second
         ls wrapped-secret-id 2>&1 || true
     """)
-    assert "No such file" in shown
+    assert "No such file" in output
     assert json.loads((tmp_path / "press.json").read_text()) == {"as": "ada"}
     assert (tmp_path / "password").read_text() == "ripe"
 
 
 def test_the_agent_starts_a_program(shell: Shell) -> None:
-    shown = shell("""
+    output = shell("""
         vault kv put secret/orchard/press user=ada password=ripe
         echo 'env | grep ^PRESS_ | sort' >press.sh
         chmod +x press.sh
@@ -292,4 +298,4 @@ def test_the_agent_starts_a_program(shell: Shell) -> None:
         vault agent generate-config -type="env-template" -exec="bash ./press.sh" -path="secret/orchard/*" agent.hcl
         vault agent -config=agent.hcl 2>agent.log
     """)
-    assert shown.endswith("PRESS_PASSWORD=ripe\nPRESS_USER=ada\n")
+    assert output.endswith("PRESS_PASSWORD=ripe\nPRESS_USER=ada\n")

@@ -1,4 +1,4 @@
-"""A cluster is upgraded node by node, and one node back again, while clients use it: nothing is refused."""
+"""No client request is rejected during a rolling upgrade of a cluster, or while one node is rolled back."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]  # a busy machine nee
 T = TypeVar("T")
 
 TRIED_AGAIN = (requests.ConnectionError, hvac.exceptions.VaultDown)
-"""By the usual clients: a node that restarts, and a cluster that has just lost its leader."""
+"""Errors that common clients retry on: a node is restarting, or the cluster has just lost its leader."""
 PAUSE = 0.01  # seconds between requests of the load
 APP = 'path "+/*" { capabilities = ["create", "update", "read"] }'
 KINDS: dict[str, dict[str, Any]] = {
@@ -64,45 +64,50 @@ class Upgraded(Three):
         until(lambda: node.ask("sys/health")[0] in (200, 473), problem=lambda: node.log)
 
     def at(self, name: str, token: str = "") -> hvac.Client:
+        """Return an hvac client for a node, with the root token by default."""
         return hvac.Client(self.nodes[name].address, token or self.token, timeout=60)
 
 
 def answered(call: Callable[[], T]) -> T:
-    """The result of a request that is tried again like those of the usual clients."""
-    found: list[T] = []
+    """Return the result of ``call``, retrying on the errors that common clients retry on."""
+    results: list[T] = []
 
-    def answer() -> bool:
+    def attempt() -> bool:
         with contextlib.suppress(*TRIED_AGAIN):
-            found.append(call())
-        return bool(found)
+            results.append(call())
+        return bool(results)
 
-    until(answer)
-    return found[0]
+    until(attempt)
+    return results[0]
 
 
 def make(client: hvac.Client) -> dict[str, str]:
-    """A token of every kind, by a name for messages."""
-    made = {kind: answered(lambda o=o: client.auth.token.create(policies=["app"], **o)) for kind, o in KINDS.items()}
-    made["login"] = answered(lambda: client.auth.userpass.login("ann", "secret", use_token=False))
-    return {f"{kind} of {client.url}": answer["auth"]["client_token"] for kind, answer in made.items()}
+    """Create a token of every kind and return them, keyed by a description for failure messages."""
+    responses = {
+        kind: answered(lambda o=o: client.auth.token.create(policies=["app"], **o)) for kind, o in KINDS.items()
+    }
+    responses["login"] = answered(lambda: client.auth.userpass.login("ann", "secret", use_token=False))
+    return {f"{kind} of {client.url}": response["auth"]["client_token"] for kind, response in responses.items()}
 
 
 def use(cluster: Upgraded, tokens: dict[str, str]) -> None:
-    """Read, write and renew with each token at each node."""
+    """Read, write and renew with each token on each node."""
     for (kind, token), name in itertools.product(tokens.items(), cluster.nodes):
         client = cluster.at(name, token)
         assert answered(lambda client=client: client.read("kv/x"))["data"] == {"v": "1"}, kind
         answered(lambda client=client: client.write("kv/y", v="2"))
         answered(lambda client=client: client.write_data("versions/data/y", data={"data": {"v": "2"}}))
-        for reader in [cluster.at(each, token) for each in cluster.nodes]:
+        for reader in [cluster.at(node_name, token) for node_name in cluster.nodes]:
             assert answered(lambda reader=reader: reader.read("versions/data/y"))["data"]["data"] == {"v": "2"}, kind
         if "batch" not in kind:
             answered(client.auth.token.renew_self)
 
 
 def exchange(cluster: Upgraded, one: str, other: str) -> dict[str, str]:
-    """Make tokens of every kind at two nodes, and use them at all nodes. Each of the two unwraps what the other has
-    wrapped."""
+    """Create tokens of every kind on two nodes, use them on all nodes and return them.
+
+    Each of the two nodes also unwraps a response that the other has wrapped.
+    """
     tokens = make(cluster.at(one)) | make(cluster.at(other))
     use(cluster, tokens)
     for wrapping, unwrapping in ((one, other), (other, one)):
@@ -113,23 +118,24 @@ def exchange(cluster: Upgraded, one: str, other: str) -> dict[str, str]:
 
 @contextlib.contextmanager
 def load(cluster: Upgraded) -> Iterator[None]:
-    """In the background, make tokens at each node, and use them at the others. At the end, nothing must have been
-    refused."""
-    refused, answers, stop = [], 0, threading.Event()
+    """Create tokens on each node and use them on the others in the background. On exit, assert that no request
+    failed.
+    """
+    failures, successes, stop = [], 0, threading.Event()
 
     def work() -> None:
-        nonlocal answers
-        for maker, user in itertools.cycle(itertools.permutations(cluster.nodes, 2)):
+        nonlocal successes
+        for creator, reader in itertools.cycle(itertools.permutations(cluster.nodes, 2)):
             if stop.wait(PAUSE):
                 return
             try:
-                token = cluster.at(maker).auth.token.create(policies=["app"], ttl="1h")["auth"]["client_token"]
-                cluster.at(user, token).read("kv/x")
-                answers += 1
+                token = cluster.at(creator).auth.token.create(policies=["app"], ttl="1h")["auth"]["client_token"]
+                cluster.at(reader, token).read("kv/x")
+                successes += 1
             except TRIED_AGAIN:
                 pass
             except Exception as error:
-                refused.append(f"made at {maker}, used at {user}: {error!r}")
+                failures.append(f"made at {creator}, used at {reader}: {error!r}")
 
     worker = threading.Thread(target=work)
     worker.start()
@@ -138,8 +144,8 @@ def load(cluster: Upgraded) -> Iterator[None]:
     finally:
         stop.set()
         worker.join()
-    assert refused == []
-    assert answers
+    assert failures == []
+    assert successes
 
 
 def test_nothing_is_refused_while_a_cluster_is_upgraded_and_back(tmp_path: Path) -> None:
@@ -149,11 +155,11 @@ def test_nothing_is_refused_while_a_cluster_is_upgraded_and_back(tmp_path: Path)
         cluster.form()
         with load(cluster):
             cluster.restart("b", CAVEAU)
-            tokens = exchange(cluster, "a", "b")  # the released version leads
+            tokens = exchange(cluster, "a", "b")  # The released version is the leader.
             cluster.restart("c", CAVEAU)
             cluster.nodes["a"].client.sys.step_down()
             cluster.leader("b", "c")
-            tokens |= exchange(cluster, "a", "b")  # it follows
+            tokens |= exchange(cluster, "a", "b")  # The released version is a follower.
             cluster.restart("a", CAVEAU)
             use(cluster, tokens)
             tokens |= make(cluster.at("a"))

@@ -1,4 +1,4 @@
-"""The web page at ``/ui/`` in a real browser: what people do there, and that everybody can use it."""
+"""End-to-end and accessibility tests of the web UI at ``/ui/`` in a real browser."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ audit "file" "log" {{
 
 @pytest.fixture(scope="module")
 def server(chromium: Browser, accessible) -> Iterator[Server]:
-    """A server that was initialized and unsealed on the page, with its root token."""
+    """A server that was initialized and unsealed through the UI, with its root token."""
     with caveau_server_sealed(CONFIG) as server:
         chromium.open(server.address)
         chromium.sees("Initialize this server")
@@ -46,7 +46,7 @@ def server(chromium: Browser, accessible) -> Iterator[Server]:
         keys = json.loads(chromium.run(link))
         assert keys["keys"][0] not in chromium.text
         leave = "return dispatchEvent(new Event('beforeunload', { cancelable: true }))"
-        assert not chromium.run(leave)  # the browser asks first
+        assert not chromium.run(leave)  # The browser asks for confirmation first.
         chromium.run("document.querySelector('input[type=checkbox]').click()")
         chromium.click("Continue")
         chromium.sees("0 of 1 key shares were given")
@@ -97,8 +97,8 @@ def test_a_secret_is_found_compared_and_changed(chromium, accessible, server, cl
     accessible()
     chromium.click("Write version 3")
     chromium.sees("Version 3")
-    answer = secrets.read_secret_version("shop/db", mount_point="kv", raise_on_deleted_version=False)
-    assert answer["data"]["data"] == {"password": "<b>third</b>", "port": 5432}
+    response = secrets.read_secret_version("shop/db", mount_point="kv", raise_on_deleted_version=False)
+    assert response["data"]["data"] == {"password": "<b>third</b>", "port": 5432}
     chromium.click("Add db to your favourites")
     chromium.click("Start")
     chromium.sees("Favourites")
@@ -160,7 +160,7 @@ def test_a_password_is_found_with_the_keyboard(chromium, accessible, server, cli
     chromium.sees("site-149")
     accessible()
     chromium.press("Up", "Enter")
-    # The keyboard goes to the secret, and would be taken away from the search otherwise.
+    # Wait for the focus to move to the secret, or it would later be taken from the search field.
     until(lambda: chromium.run("return document.activeElement.id") == "detail")
     assert chromium.run("return location.hash") == "#/secrets/many/site-148"
     chromium.press("/", "0")
@@ -172,7 +172,7 @@ def test_a_password_is_found_with_the_keyboard(chromium, accessible, server, cli
     chromium.press(*"77", "Enter")
     chromium.sees("1 secret\n")
     assert chromium.run("return location.hash") == "#/secrets/many/site-077"
-    assert chromium.run(searches) == before  # the first letter has found it already
+    assert chromium.run(searches) == before  # The results for the first character already included it.
     chromium.fill("Search", "bea@")
     chromium.sees("username: bea@home.example")
     accessible()
@@ -190,8 +190,8 @@ def test_a_phone_shows_a_password_and_its_code(chromium, accessible, server, cli
         chromium.sees("ann")
         app = Totp(key, digits=8)
         expected = [app.code(app.counter(time.time()) + step) for step in (0, 1)]
-        shown = "return document.querySelector('.one-time code')?.getAttribute('aria-label')"
-        until(lambda: chromium.run(shown) in expected)
+        read_code_script = "return document.querySelector('.one-time code')?.getAttribute('aria-label')"
+        until(lambda: chromium.run(read_code_script) in expected)
         assert "hidden" not in chromium.text
         assert chromium.run("return document.documentElement.scrollWidth") == 390  # nothing is cut off
         accessible()
@@ -214,8 +214,8 @@ def test_a_password_is_replaced_by_a_random_one(chromium, accessible, server, cl
     chromium.click("Use this")
     chromium.click("Save")
     chromium.sees("Version 2")
-    answer = client.secrets.kv.v2.read_secret_version("site", mount_point="rotated", raise_on_deleted_version=False)
-    assert answer["data"]["data"] == {"password": suggested}
+    response = client.secrets.kv.v2.read_secret_version("site", mount_point="rotated", raise_on_deleted_version=False)
+    assert response["data"]["data"] == {"password": suggested}
     assert len(suggested) == 24
 
 
@@ -223,7 +223,7 @@ def test_a_secret_is_written_as_json(chromium, server, client):
     client.sys.enable_secrets_engine("kv", path="json", options={"version": "1"})
     open_secrets(chromium, server)
     chromium.click("json")
-    chromium.sees("Nothing is stored here yet")  # the page before has such a button, too
+    chromium.sees("Nothing is stored here yet")  # The previous view has a button with the same label.
     chromium.click("New secret")
     chromium.fill("Name", "app")
     chromium.click("Next")
@@ -300,8 +300,8 @@ def test_what_is_typed_outlasts_the_login_and_a_change_by_others(chromium, serve
     chromium.sees("Somebody else has changed this secret meanwhile.")
     chromium.click("Write version 3")
     chromium.sees("Version 3")
-    answer = secrets.read_secret_version("app", raise_on_deleted_version=False, **both)
-    assert answer["data"]["data"] == {"user": "bob", "password": "mine"}
+    response = secrets.read_secret_version("app", raise_on_deleted_version=False, **both)
+    assert response["data"]["data"] == {"user": "bob", "password": "mine"}
     secrets.create_or_update_secret("app", {"user": "eve"}, **both)
     chromium.click("Delete")
     chromium.sees("Delete this secret")
@@ -345,7 +345,7 @@ def test_a_page_without_an_answer_can_be_tried_again(chromium, server, client):
     chromium.sees("The server cannot be reached.")
     chromium.click("Try again")
     chromium.sees("pin")
-    chromium.run("location.hash = '#/secrets/kv/../reached/app'")  # browsers would ask for reached/app
+    chromium.run("location.hash = '#/secrets/kv/../reached/app'")  # A browser would normalize this to reached/app.
     chromium.sees("No part of a name may be")
 
 
@@ -381,22 +381,22 @@ def test_what_somebody_may_not_do_is_not_offered(chromium, server, client):
 
 
 def test_a_login_with_a_provider_and_a_second_factor(chromium, server, client, node):
-    back = f"{server.address}/ui/vault/auth/oidc/oidc/callback"
-    with openid_provider(node, back) as issuer:
+    redirect_uri = f"{server.address}/ui/vault/auth/oidc/oidc/callback"
+    with openid_provider(node, redirect_uri) as issuer:
         client.sys.enable_auth_method("oidc", description="House account")
         client.sys.tune_auth_method("oidc", listing_visibility="unauth")
         secret = {"oidc_client_id": "caveau", "oidc_client_secret": "the secret of caveau"}
         client.write("auth/oidc/config", oidc_discovery_url=issuer, default_role="people", **secret)
-        client.write("auth/oidc/role/people", user_claim="sub", allowed_redirect_uris=back)
+        client.write("auth/oidc/role/people", user_claim="sub", allowed_redirect_uris=redirect_uri)
         accessor = client.sys.list_auth_methods()["data"]["oidc/"]["accessor"]
         entity = client.secrets.identity.create_or_update_entity("ada")["data"]["id"]
         client.secrets.identity.create_or_update_entity_alias("ada", entity, accessor)
         method = client.write_data("identity/mfa/method/totp", data={"method_name": "phone", "issuer": "i"})
         method = method["data"]["method_id"]
-        made = client.write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=entity)
-        app = Totp(parse_qs(urlsplit(made["data"]["url"]).query)["secret"][0])
-        on = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
-        client.write_data("identity/mfa/login-enforcement/oidc", data=on)
+        generated = client.write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=entity)
+        app = Totp(parse_qs(urlsplit(generated["data"]["url"]).query)["secret"][0])
+        enforcement = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
+        client.write_data("identity/mfa/login-enforcement/oidc", data=enforcement)
         log_out(chromium, server)
         chromium.choose("House account")
         chromium.click("Log in")
@@ -423,31 +423,31 @@ def test_a_login_with_a_provider_and_a_second_factor(chromium, server, client, n
 def test_one_login_counts_for_all_tabs_and_applications(chromium, accessible, server, client):
     client.sys.enable_auth_method("userpass", path="apps")
     client.auth.userpass.create_or_update_user("ada", "pass word", mount_point="apps")
-    back = f"{server.address}/v1/sys/health"
+    redirect_uri = f"{server.address}/v1/sys/health"
 
-    def ask(application: str, **changed: str) -> None:
-        client.write(f"identity/oidc/client/{application}", redirect_uris=back, assignments="allow_all")
-        id_ = client.read(f"identity/oidc/client/{application}")["data"]["client_id"]
+    def authorize(application: str, **overrides: str) -> None:
+        client.write(f"identity/oidc/client/{application}", redirect_uris=redirect_uri, assignments="allow_all")
+        client_id = client.read(f"identity/oidc/client/{application}")["data"]["client_id"]
         query = {
             "response_type": "code",
             "scope": "openid",
             "state": application,
-            "client_id": id_,
-            "redirect_uri": back,
+            "client_id": client_id,
+            "redirect_uri": redirect_uri,
         }
         chromium.run("sessionStorage.clear()")  # each tab has its own
         chromium.open(
-            f"{server.address}/ui/vault/identity/oidc/provider/default/authorize?{urlencode(query | changed)}"
+            f"{server.address}/ui/vault/identity/oidc/provider/default/authorize?{urlencode(query | overrides)}"
         )
 
-    def arrives(application: str) -> None:
+    def assert_redirected(application: str) -> None:
         chromium.sees('"initialized":true')
-        found = parse_qs(urlsplit(chromium.run("return location.href")).query)
-        assert (len(found["code"]), found["state"]) == (1, [application])
+        callback_query = parse_qs(urlsplit(chromium.run("return location.href")).query)
+        assert (len(callback_query["code"]), callback_query["state"]) == (1, [application])
 
     log_out(chromium, server)
     chromium.sees("Log in")
-    ask("wiki")
+    authorize("wiki")
     chromium.sees(f"Log in to {urlsplit(server.address).netloc}")
     accessible()
     chromium.choose("Other userpass method")
@@ -455,10 +455,10 @@ def test_one_login_counts_for_all_tabs_and_applications(chromium, accessible, se
     chromium.fill("User name", "ada")
     chromium.fill("Password", "pass word")
     chromium.click("Log in")
-    arrives("wiki")
-    ask("photos")
-    arrives("photos")
-    ask("photos", client_id="unknown")
+    assert_redirected("wiki")
+    authorize("photos")
+    assert_redirected("photos")
+    authorize("photos", client_id="unknown")
     chromium.sees("client with client_id not found")
     chromium.open(f"{server.address}/ui/vault/nowhere/identity/oidc/provider/x/authorize")
     chromium.sees("This application belongs to another namespace.")
@@ -469,7 +469,7 @@ def test_one_login_counts_for_all_tabs_and_applications(chromium, accessible, se
     chromium.open(f"{server.address}/ui/#/account")
     chromium.sees("apps-ada")
     token = chromium.run("return localStorage.getItem('caveau-token')")
-    until(lambda: client.lookup_token(token)["data"]["ttl"] <= 12 * 3600)  # it began with 32 days
+    until(lambda: client.lookup_token(token)["data"]["ttl"] <= 12 * 3600)  # The initial TTL was 32 days.
     # the other tab logs out
     chromium.run("""
         localStorage.removeItem("caveau-token");
@@ -487,7 +487,7 @@ def test_every_page_can_be_used_with_a_screen_reader(chromium, accessible, serve
     client.write("pki/root/generate/internal", common_name="Home CA")
     group = client.secrets.identity.create_or_update_group("family")["data"]["id"]
     open_secrets(chromium, server)
-    for place, text in (
+    for route, text in (
         ("encryption", "Encrypted text"),
         ("certificates", "Authority and roles"),
         ("share", "Create the link"),
@@ -503,7 +503,7 @@ def test_every_page_can_be_used_with_a_screen_reader(chromium, accessible, serve
         ("engines/secret/pki/", "Disable"),
         ("cluster", "sqlite"),
     ):
-        chromium.run("location.hash = arguments[0]", f"#/{place}")
+        chromium.run("location.hash = arguments[0]", f"#/{route}")
         chromium.sees(text)
         accessible()
     assert chromium.run("return document.title") == "Cluster – Caveau"
@@ -538,7 +538,7 @@ def test_a_refusal_leads_to_the_rule(chromium, server, client):
 
 
 def test_a_household_comes_and_goes(chromium, accessible, server, client):
-    """An administrator, a second person with a phone, and a third who leaves. None of them sees a policy's text."""
+    """Add an administrator, a user with a phone, and a user who is later deleted. None of them sees policy text."""
     client.sys.enable_secrets_engine("kv", path="family", options={"version": "2"})
     for name, user in (("kids/wifi", "guests"), ("bank", "ann")):
         client.secrets.kv.v2.create_or_update_secret(name, {"username": user}, mount_point="family")
@@ -687,8 +687,8 @@ def test_a_household_comes_and_goes(chromium, accessible, server, client):
     chromium.fill("User name", "tom")
     chromium.click("Add")
     chromium.sees("tom can log in now")
-    for each in (mia, tom):
-        each.adapter.close()
+    for user_client in (mia, tom):
+        user_client.adapter.close()
 
 
 def test_an_invitation_of_an_earlier_release_shows_the_real_account(chromium, server, client):
@@ -749,7 +749,7 @@ def test_the_back_button_shows_nothing_after_the_end_of_a_session(chromium, serv
     chromium.run("location.hash = '#/secrets/left/app'")
     chromium.click("Show pin")
     chromium.sees("1234")
-    # Another page in this tab logs out, and the browser then restores this one from its memory.
+    # Another page in this tab logs out, and the browser then restores this one from its back/forward cache.
     chromium.run("""
         sessionStorage.clear();
         dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true }));
@@ -855,11 +855,13 @@ def test_who_logs_in_with_a_directory_and_has_lost_the_phone_gets_another_key(
     chromium.click("Show key")
     key = chromium.run("return document.querySelector('dialog code').textContent")
     assert key not in old
-    begun = people.auth.ldap.login("bob", "bobs", mount_point="house")["auth"]["mfa_requirement"]["mfa_request_id"]
+    mfa_request_id = people.auth.ldap.login("bob", "bobs", mount_point="house")["auth"]["mfa_requirement"][
+        "mfa_request_id"
+    ]
     app = Totp(key)
     payload = {method: [app.code(app.counter(time.time()))]}
-    done = people.write_data("sys/mfa/validate", data={"mfa_request_id": begun, "mfa_payload": payload})
-    assert done["auth"]["entity_id"] == entity
+    response = people.write_data("sys/mfa/validate", data={"mfa_request_id": mfa_request_id, "mfa_payload": payload})
+    assert response["auth"]["entity_id"] == entity
 
     client.write_data("identity/mfa/login-enforcement/house", data=rule | {"with_key_only": True})
     chromium.run("window.confirm = () => true")

@@ -1,4 +1,4 @@
-"""The tests in ``ui/tests``: what the web page does with files, without a browser."""
+"""Runs the web UI's unit tests in ``ui/tests``, which cover file handling without a browser."""
 
 from __future__ import annotations
 
@@ -11,5 +11,5 @@ pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 
 
 def test_the_units_of_the_page_work(page_sources: Path):
-    done = subprocess.run(["npm", "test"], cwd=page_sources, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = subprocess.run(["npm", "test"], cwd=page_sources, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr

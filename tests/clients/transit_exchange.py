@@ -1,4 +1,4 @@
-"""Which keys of transit engines servers exchange, and what with each."""
+"""The key types and operations that the transit interoperability tests cover."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Options = dict[str, Any]
 
 @dataclass(frozen=True)
 class Row:
-    """One kind of key with its settings, and what to ask of it: fields of the requests, alike for both servers."""
+    """A key type with its settings, and the request options for each operation, which are the same for both servers."""
 
     type: str
     note: str = ""
@@ -35,35 +35,36 @@ class Row:
         return f"{self.type}{', ' * bool(self.note)}{self.note}"
 
 
-def _signatures(**more: Any) -> list[Options]:
-    """Of messages and of digests, with every hash."""
-    plain = [{"hash_algorithm": each, **more} for each in HASHES]
+def _signatures(**options: Any) -> list[Options]:
+    """Return signing options for messages and for prehashed digests, with every hash algorithm."""
+    plain = [{"hash_algorithm": algorithm, **options} for algorithm in HASHES]
     digests = [
-        {"hash_algorithm": each, "prehashed": True, "input": base64.b64encode(bytes(size)).decode(), **more}
-        for each, size in HASHES.items()
+        {"hash_algorithm": algorithm, "prehashed": True, "input": base64.b64encode(bytes(size)).decode(), **options}
+        for algorithm, size in HASHES.items()
     ]
     return plain + digests
 
 
-HMACS: list[Options] = [{"algorithm": each} for each in HASHES]
+HMACS: list[Options] = [{"algorithm": algorithm} for algorithm in HASHES]
 DERIVED = {"derived": True}
 CONVERGENT = {"derived": True, "convergent_encryption": True}
 IN_CONTEXT: Options = {"context": CONTEXT}
 AUTHENTICATED: Options = {"associated_data": MESSAGE}
-# What does not depend on the key's size is asked of one size.
+# Options that do not depend on the key size are tested with only one size.
 ROWS = [
-    *(Row(each, encrypt=[{}, AUTHENTICATED]) for each in AEADS),
-    *(Row(each, "derived", DERIVED, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED]) for each in AEADS),
-    *(Row(each, "convergent", CONVERGENT, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED]) for each in AEADS),
-    *(Row(each, "imported", imported=True, encrypt=[{}]) for each in AEADS),
-    # OpenBao derives 16 bytes to encrypt and then wants 32 to decrypt, so it cannot with an imported aes128-gcm96.
-    *(Row(each, "imported and derived", DERIVED, imported=True, encrypt=[IN_CONTEXT]) for each in AEADS[1:]),
+    *(Row(key_type, encrypt=[{}, AUTHENTICATED]) for key_type in AEADS),
+    *(Row(key_type, "derived", DERIVED, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED]) for key_type in AEADS),
+    *(Row(key_type, "convergent", CONVERGENT, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED]) for key_type in AEADS),
+    *(Row(key_type, "imported", imported=True, encrypt=[{}]) for key_type in AEADS),
+    # OpenBao cannot use an imported, derived aes128-gcm96 key: it derives 16 bytes to encrypt but expects 32 to
+    # decrypt.
+    *(Row(key_type, "imported and derived", DERIVED, imported=True, encrypt=[IN_CONTEXT]) for key_type in AEADS[1:]),
     Row("ed25519", sign=[{}]),
     Row("ed25519", "derived", DERIVED, sign=[IN_CONTEXT]),
     Row("ed25519", "imported", imported=True, sign=[{}]),
     Row(CURVES[0], sign=_signatures(marshaling_algorithm="asn1") + _signatures(marshaling_algorithm="jws")),
-    *(Row(each, sign=[*_signatures(), {"marshaling_algorithm": "jws"}]) for each in CURVES[1:]),
-    *(Row(each, "imported", imported=True, sign=[{}]) for each in CURVES),
+    *(Row(key_type, sign=[*_signatures(), {"marshaling_algorithm": "jws"}]) for key_type in CURVES[1:]),
+    *(Row(key_type, "imported", imported=True, sign=[{}]) for key_type in CURVES),
     Row(
         RSA[0],
         encrypt=[{}],
@@ -75,18 +76,21 @@ ROWS = [
             {"signature_algorithm": "pss", "salt_length": "17"},
         ],
     ),
-    *(Row(each, encrypt=[{}], sign=[{"signature_algorithm": how} for how in ("pss", "pkcs1v15")]) for each in RSA[1:]),
-    *(Row(each, "imported", imported=True, encrypt=[{}], sign=[{}]) for each in RSA),
+    *(
+        Row(key_type, encrypt=[{}], sign=[{"signature_algorithm": algorithm} for algorithm in ("pss", "pkcs1v15")])
+        for key_type in RSA[1:]
+    ),
+    *(Row(key_type, "imported", imported=True, encrypt=[{}], sign=[{}]) for key_type in RSA),
     Row("hmac", hmac=HMACS),
     Row("hmac", "imported", imported=True),
 ]
 
 
 HEAD = ("key", "ciphertexts", "signatures", "HMACs", "backup", "export")
-VERSIONS, WAYS = (1, 2), 4  # made by either server, from a key of either server
+VERSIONS, WAYS = (1, 2), 4  # Output from either server, with a key from either server.
 
 
 def outcome(row: Row) -> tuple[str, ...]:
-    """What is exchanged of a key, as the summary of the tests shows it when all of it works."""
-    counts = (len(each) * len(VERSIONS) * WAYS for each in (row.encrypt, row.sign, row.hmac))
+    """Return the summary table's row for a key whose tests have all passed."""
+    counts = (len(options) * len(VERSIONS) * WAYS for options in (row.encrypt, row.sign, row.hmac))
     return (str(row), *(str(count or "–") for count in counts), "both ways", "both ways")

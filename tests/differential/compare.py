@@ -1,4 +1,4 @@
-"""What two answers to one request differ in, once what must differ (ids, times, tokens) is evened out."""
+"""Compares two responses to the same request, after normalizing values that always differ (IDs, times, tokens)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-# Every header a client may act on. Date and Content-Length say nothing about compatibility.
+# Every header that a client may act on. Date and Content-Length are irrelevant to compatibility.
 HEADERS = (
     "Allow",
     "Cache-Control",
@@ -48,7 +48,7 @@ _NOISE = (
     (re.compile(r"\b[0-9a-f]{64,}\b"), "<hex>"),
     (re.compile(r"\b127\.0\.0\.1:\d+"), "<address>"),
     (re.compile(r"(?<![A-Za-z0-9+/])[A-Za-z0-9+/]{43}="), "<base64>"),
-    (  # depends on whether a second has begun since the token was made
+    (  # This warning depends on whether the clock has ticked to the next second since the token was created.
         re.compile(
             r"WARNING! The following warnings were returned from \w+: \* TTL of \"\w+\" exceeded the effective "
             r"max_ttl of \"\d+h59m\d+s\"; TTL value is capped accordingly\s*".replace(" ", r"\s+")
@@ -64,7 +64,7 @@ _NOISE = (
     (re.compile(r"\b(id +)[A-Za-z0-9]{6}(?=\s+locked)"), r"\1<namespace>"),
     (re.compile(r"\b(v-\w+-\w+-)(?:[A-Za-z0-9]{20}-\d{10}|\d{10}-[a-z0-9]{24})\b"), r"\1<random>"),
 )
-# Random at these places, and in no form that a pattern would find.
+# Fields whose values are random and have no format that a pattern could match.
 RANDOM = {
     "backup",
     "otp",
@@ -77,13 +77,13 @@ RANDOM = {
     "service_account_token",
 }
 _NAMESPACE_ID = re.compile(r"[A-Za-z0-9]{6}")
-_LATER = 60  # seconds that a busy machine may take from one server's answer to the other's
+_LATER = 60  # The time that may pass between the two servers' responses on a busy machine.
 _UNIX_TIMES = 1_500_000_000
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a server said. ``status`` 0: it dropped the connection."""
+    """An HTTP response. A ``status`` of 0 means that the server dropped the connection."""
 
     status: int
     headers: dict[str, str]
@@ -96,8 +96,11 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Difference:
-    """``aspect`` is ``status``, ``header NAME``, ``error``, ``body``, or ``keys``, ``type`` or ``value``
-    and the place in the JSON answer."""
+    """One difference between two responses.
+
+    ``aspect`` is ``status``, ``header NAME``, ``error`` or ``body``, or else ``keys``, ``type`` or ``value`` followed
+    by the path in the JSON body.
+    """
 
     aspect: str
     ours: str
@@ -108,8 +111,9 @@ class Difference:
         return self.aspect.startswith("value ")
 
 
-@lru_cache(1 << 14)  # most of it are the same headers, keys and errors again and again
+@lru_cache(1 << 14)  # Most inputs are the same headers, keys and errors.
 def even_out(text: str) -> str:
+    """Replace IDs, times, tokens and other variable parts of ``text`` with placeholders."""
     for pattern, name in _NOISE:
         text = pattern.sub(name, text)
     return text
@@ -132,20 +136,21 @@ def _kind(value: Any) -> str:
 
 
 def same_number(ours: float, theirs: float) -> bool:
-    """Equal, or apart only by the moment at which each server was asked."""
+    """Return whether two numbers are equal, or differ only because the servers were called at different times."""
     return abs(ours - theirs) <= (min(_LATER, ours / 10) if ours > 30 else 0) or min(ours, theirs) > _UNIX_TIMES
 
 
-def _json(ours: Any, theirs: Any, place: str, depth: int) -> list[Difference]:
-    where = place or "."
+def _json(ours: Any, theirs: Any, path: str, depth: int) -> list[Difference]:
+    """Return the differences between two JSON values at ``path``, descending at most ``depth`` levels of objects."""
+    label = path or "."
     if _kind(ours) != _kind(theirs):
-        return [Difference(f"type {where}", _kind(ours), _kind(theirs))]
+        return [Difference(f"type {label}", _kind(ours), _kind(theirs))]
     if isinstance(ours, dict):
         if depth == 0:
             return []
         mine, other = ({even_out(k): v for k, v in side.items()} for side in (ours, theirs))
-        inner = f"{place}." if place else ""
-        found = [
+        inner = f"{path}." if path else ""
+        mismatches = [
             Difference(
                 f"keys {inner}{key}",
                 _kind(mine[key]) if key in mine else "absent",
@@ -154,30 +159,31 @@ def _json(ours: Any, theirs: Any, place: str, depth: int) -> list[Difference]:
             for key in sorted(mine.keys() ^ other.keys())
         ]
         for key in sorted(mine.keys() & other.keys()):
-            found += _json(mine[key], other[key], inner + key, depth - 1)
-        return found
+            mismatches += _json(mine[key], other[key], inner + key, depth - 1)
+        return mismatches
     if isinstance(ours, list):
-        if place.endswith("errors"):
-            said, told = ("\n".join(even_out(str(e)) for e in side) for side in (ours, theirs))
-            return [Difference("error", said, told)] if said != told else []
-        found = []
+        if path.endswith("errors"):
+            our_errors, their_errors = ("\n".join(even_out(str(e)) for e in side) for side in (ours, theirs))
+            return [Difference("error", our_errors, their_errors)] if our_errors != their_errors else []
+        mismatches = []
         if len(ours) != len(theirs):
-            found.append(Difference(f"value {where}[]", f"{len(ours)} items", f"{len(theirs)} items"))
+            mismatches.append(Difference(f"value {label}[]", f"{len(ours)} items", f"{len(theirs)} items"))
         for mine, other in zip(ours, theirs, strict=False):
-            found += [d for d in _json(mine, other, f"{place}[]", depth) if d not in found]
-        return found
+            mismatches += [d for d in _json(mine, other, f"{path}[]", depth) if d not in mismatches]
+        return mismatches
     if isinstance(ours, str):
-        last = place.rpartition(".")[2]
+        last = path.rpartition(".")[2]
         same = even_out(ours) == even_out(theirs) or last in RANDOM
         same = same or (last == "id" and bool(_NAMESPACE_ID.fullmatch(ours) and _NAMESPACE_ID.fullmatch(theirs)))
     elif isinstance(ours, bool) or ours is None:
         same = ours == theirs
     else:
         same = same_number(ours, theirs)
-    return [] if same else [Difference(f"value {where}", even_out(str(ours)), even_out(str(theirs)))]
+    return [] if same else [Difference(f"value {label}", even_out(str(ours)), even_out(str(theirs)))]
 
 
 def _bodies(ours: bytes, theirs: bytes, depth: int) -> list[Difference]:
+    """Compare two bodies as JSON or, if either is not JSON, by their first 300 normalized characters."""
     try:
         mine, other = orjson.loads(ours), orjson.loads(theirs)
     except orjson.JSONDecodeError:
@@ -189,18 +195,18 @@ def _bodies(ours: bytes, theirs: bytes, depth: int) -> list[Difference]:
 
 
 def differences(ours: Answer, theirs: Answer, *, depth: int = 99, values: bool = True) -> list[Difference]:
-    """Every difference of the two answers, values left out unless ``values``."""
-    found = []
+    """Return all differences between two responses. Differences in JSON values are omitted unless ``values`` is set."""
+    mismatches = []
     if ours.status != theirs.status:
-        found.append(Difference("status", str(ours.status), str(theirs.status)))
+        mismatches.append(Difference("status", str(ours.status), str(theirs.status)))
     for name in HEADERS:
         mine, other = (even_out(side.headers.get(name.lower(), "absent")) for side in (ours, theirs))
         if mine != other:
-            found.append(Difference(f"header {name}", mine, other))
-    found += _bodies(ours.body, theirs.body, depth)
-    return [d for d in found if (values or not d.of_value) and not (theirs.status == 500 and _wrapped(d))]
+            mismatches.append(Difference(f"header {name}", mine, other))
+    mismatches += _bodies(ours.body, theirs.body, depth)
+    return [d for d in mismatches if (values or not d.of_value) and not (theirs.status == 500 and _wrapped(d))]
 
 
-def _wrapped(found: Difference) -> bool:
-    """Whether it is only the form of a Go multierror, in which OpenBao renders what a handler did not expect."""
-    return found.aspect == "error" and found.theirs == f"1 error occurred:\n\t* {found.ours}\n\n"
+def _wrapped(difference: Difference) -> bool:
+    """Return whether the errors differ only by the Go multierror format in which OpenBao reports unexpected errors."""
+    return difference.aspect == "error" and difference.theirs == f"1 error occurred:\n\t* {difference.ours}\n\n"

@@ -1,4 +1,4 @@
-"""Print what the differential tests found at the end of the run."""
+"""Prints the differential tests' reports at the end of the run."""
 
 from __future__ import annotations
 
@@ -21,6 +21,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.fixture(scope="session")
 def api() -> Iterator[Api]:
-    """An API server of Kubernetes that reviews tokens."""
-    with kubernetes_api() as made:
-        yield made
+    """A Kubernetes API server that handles token reviews."""
+    with kubernetes_api() as api_server:
+        yield api_server

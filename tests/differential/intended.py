@@ -1,8 +1,8 @@
-"""Where Caveau means to differ from OpenBao: the one table, with the reason for each row.
+"""The table of Caveau's intended differences from OpenBao, with the reason for each.
 
-Every row has to be of use: one that no difference matches any more fails the test, so that the table
-never hides what is not there. Evened out before this table is consulted, because it concerns every
-answer: tokens start with ``hvs.`` and ``hvb.`` here, with ``s.`` and ``b.`` there; version numbers.
+A row that no longer matches any difference fails the test, so stale rows cannot hide new differences. Two differences
+affect every response and are normalized before this table is consulted: version numbers, and token prefixes (``hvs.``
+and ``hvb.`` in Caveau, ``s.`` and ``b.`` in OpenBao).
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from .compare import Difference
 
 @dataclass(frozen=True, slots=True)
 class Intended:
-    """Regular expressions over a `Difference`, and over the request or command it was found on."""
+    """An intended difference: regular expressions for a `Difference` and for the request or command that caused it."""
 
     reason: str
     aspect: str
@@ -24,6 +24,7 @@ class Intended:
     theirs: str = ".*"
 
     def explains(self, request: str, difference: Difference) -> bool:
+        """Return whether all patterns of this row match ``difference`` and ``request``."""
         return all(
             re.fullmatch(pattern, text, re.DOTALL)
             for pattern, text in (
@@ -501,7 +502,7 @@ INTENDED = (
         ours="404|405|.*unsupported (path|operation).*",
         theirs="404|405|.*unsupported (path|operation).*",
     ),
-    # The system.
+    # System backend.
     Intended(
         "invalid input is answered with a 4xx status; OpenBao answers 500 or closes the connection",
         request=".* sys/.*",

@@ -1,6 +1,6 @@
-"""Where Caveau means to differ from Vault: the one table, with the reason for each row.
+"""The table of Caveau's intended differences from Vault, with the reason for each.
 
-Texts of errors are not compared. The rows of ``intended.py`` that are not about Vault apply too.
+Error messages are not compared. The rows of ``intended.py`` whose reason does not mention Vault also apply.
 """
 
 from __future__ import annotations
@@ -303,5 +303,5 @@ VAULT = (
         aspect=r"(type|value) data\.(kubernetes_ca_cert|issuer|disable_\w+|pem_keys|token_reviewer_jwt_set)",
     ),
 )
-ALL = (*(each for each in INTENDED if "Vault" not in each.reason), *VAULT)
-"""What explains a difference from Vault."""
+ALL = (*(row for row in INTENDED if "Vault" not in row.reason), *VAULT)
+"""All rows that can explain a difference from Vault."""

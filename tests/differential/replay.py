@@ -1,4 +1,4 @@
-"""Play the transcripts to two servers side by side and collect what they differ in."""
+"""Replays the transcripts against two servers and collects the differences between their responses."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ MOUNTS: dict[str, tuple[str, dict[str, object]]] = {
     "totp": ("", {"type": "totp"}),
     "pki": ("", {"type": "pki", "config": {"max_lease_ttl": "87600h"}}),
 }
-"""What a case may need mounted: below which path, and what."""
+"""The mounts that a case can request, each with its path prefix and the body of the mount request."""
 _PATIENCE = 60.0
 NOTHING = "nothing-captured"
 
@@ -53,7 +53,7 @@ BIG = {
 
 
 def _ssh_key() -> dict[str, str]:
-    """An SSH key, always the same."""
+    """Return the transcript variables for a fixed SSH key pair."""
     key = Ed25519PrivateKey.from_private_bytes(bytes(32))
     private = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode()
     public = key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
@@ -61,7 +61,7 @@ def _ssh_key() -> dict[str, str]:
 
 
 class Respondent(Protocol):
-    """Answers the requests of the transcripts."""
+    """A live or recorded server that responds to transcript requests."""
 
     variables: dict[str, str]
 
@@ -70,7 +70,7 @@ class Respondent(Protocol):
 
 @dataclass(slots=True)
 class Side:
-    """One of the two servers as the transcripts see it: a connection, and its own variables."""
+    """A connection to one of the two compared servers, with its own transcript variables."""
 
     server: Server
     variables: dict[str, str] = field(default_factory=dict)
@@ -86,17 +86,19 @@ class Side:
         self._connection.close()
 
     def ask(self, request: Request) -> Answer:
+        """Substitute variables in ``request``, send it, and store the values that it captures from the response."""
         path = fill(request.path, self.variables)
         headers = {name: fill(value, self.variables) for name, value in request.headers}
         if token := self.variables.get(request.who, f"no-{request.who}"):
             headers.setdefault("X-Vault-Token", token)
         body = fill(request.body, self.variables).encode()
-        answer = self._send(request.verb, path if path.startswith("/") else f"/v1/{path}", body, headers)
-        for name, place in request.capture:
-            self.variables[name] = _pick(answer, place)
-        return answer
+        response = self._send(request.verb, path if path.startswith("/") else f"/v1/{path}", body, headers)
+        for name, json_path in request.capture:
+            self.variables[name] = _pick(response, json_path)
+        return response
 
     def _send(self, verb: str, path: str, body: bytes, headers: dict[str, str]) -> Answer:
+        """Send a raw request. A connection error is returned as a response with status 0."""
         connection = self._connection
         try:
             connection.putrequest(verb, path)
@@ -104,30 +106,31 @@ class Side:
                 connection.putheader(name, value)
             if body:
                 connection.putheader("Content-Length", str(len(body)))
-            # A server that refuses a large body answers, and hangs up, before it has read all of it.
+            # A server that rejects a large body responds and closes the connection before it has read all of it.
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):
                 connection.endheaders(body or None)
             response = connection.getresponse()
-            found = {name.lower(): value for name, value in response.getheaders()}
-            return Answer(response.status, found, response.read())
+            response_headers = {name.lower(): value for name, value in response.getheaders()}
+            return Answer(response.status, response_headers, response.read())
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             return Answer(0, {}, repr(error).encode())
 
 
-def _pick(answer: Answer, place: str) -> str:
+def _pick(response: Answer, json_path: str) -> str:
+    """Return the value at a dotted JSON path in the response, or ``NOT_CAPTURED`` if there is none."""
     try:
-        value: Any = answer.json
-        for step in place.split("."):
+        value: Any = response.json
+        for step in json_path.split("."):
             value = value[int(step)] if isinstance(value, list) else value[step]
     except (ValueError, KeyError, IndexError, TypeError):
         return NOTHING
-    return str(value).replace("\n", "\\n")  # as it goes into JSON
+    return str(value).replace("\n", "\\n")  # Escaped for use inside a JSON string.
 
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """One request both servers were asked, and every difference of their answers."""
+    """A request that was sent to both servers, with all differences between their responses."""
 
     case: Case
     request: Request
@@ -135,11 +138,11 @@ class Observation:
 
 
 class BrokenScript(AssertionError):
-    """A set-up request failed on the oracle, or had nothing to capture: the transcript is wrong."""
+    """The transcript is wrong: a setup request failed on the reference server, or a captured value was missing."""
 
 
 def _prepared(case: Case, name: str) -> Iterator[Request]:
-    """The case's own requests between the mounting and unmounting of the engines it needs."""
+    """Yield the case's requests, preceded by those that mount the engines it needs and followed by the unmounts."""
     mounts = sorted(case.needs & MOUNTS.keys())
     for mount in mounts:
         yield Request(
@@ -150,7 +153,7 @@ def _prepared(case: Case, name: str) -> Iterator[Request]:
             setup=True,
         )
         if mount == "kv2":
-            # OpenBao refuses requests for a moment while it lays out a fresh version 2 mount.
+            # OpenBao briefly rejects requests while it initializes a new KV v2 mount.
             yield Request("wait for kv2", "GET", f"{mount}-{name}/config", setup=True, wait=True)
     yield from case.requests
     yield from _unmounting(case, name)
@@ -162,7 +165,7 @@ def _unmounting(case: Case, name: str) -> Iterator[Request]:
 
 
 def dismount(case: Case, name: str, side: Side) -> None:
-    """Remove the mounts of a case that has broken off."""
+    """Remove the mounts of a case that was aborted."""
     for request in _unmounting(case, name):
         side.ask(request)
 
@@ -170,16 +173,22 @@ def dismount(case: Case, name: str, side: Side) -> None:
 def play_alone(case: Case, name: str, side: Side) -> list[tuple[Request, Answer]]:
     """Send the requests of a case to one server, and return them with its responses. ``name``: the value of ``$n``."""
     side.variables |= _names(case, name)
-    return [(each, _until_ready(side, each) if each.wait else side.ask(each)) for each in _prepared(case, name)]
+    return [
+        (request, _until_ready(side, request) if request.wait else side.ask(request))
+        for request in _prepared(case, name)
+    ]
 
 
 def _names(case: Case, name: str) -> dict[str, str]:
-    """The paths of the mounts of a case, and the name that only it has."""
+    """Return the variables of a case: its mount paths, and ``n``, its unique name."""
     return {mount: f"{MOUNTS[mount][0]}{mount}-{name}" for mount in case.needs & MOUNTS.keys()} | {"n": name}
 
 
 def play(case: Case, name: str, ours: Side, theirs: Respondent) -> Iterator[Observation]:
-    """Send the requests of a case to both sides. ``name``: what ``$n`` stands for."""
+    """Send the requests of a case to both sides and yield the comparisons. ``name`` is the value of ``$n``.
+
+    Raises BrokenScript if a setup request or a capture fails on ``theirs``.
+    """
     for side in (ours, theirs):
         side.variables |= _names(case, name)
     for request in _prepared(case, name):
@@ -197,17 +206,20 @@ def play(case: Case, name: str, ours: Side, theirs: Respondent) -> Iterator[Obse
 
 
 def _until_ready(side: Respondent, request: Request) -> Answer:
+    """Retry a request until it succeeds or the timeout expires, and return the last response."""
     deadline = time.monotonic() + _PATIENCE
     while True:
-        answer = side.ask(request)
-        if answer.status < 400 or time.monotonic() > deadline:
-            return answer
+        response = side.ask(request)
+        if response.status < 400 or time.monotonic() > deadline:
+            return response
         time.sleep(0.02)
 
 
 def with_tokens(side: Side, *, scans: bool = True) -> Side:
-    """Make the tokens ``weak`` and ``nosudo`` that the transcripts speak of. ``scans``: whether the server knows the
-    capability ``scan``; Vault does not."""
+    """Create the tokens ``weak`` and ``nosudo`` that the transcripts use, and return ``side``.
+
+    ``scans`` is whether the server supports the ``scan`` capability; Vault does not.
+    """
     policy = _ALL_BUT_SUDO % (', "scan"' if scans else "")
     for request in (
         Request("", "POST", "sys/policies/acl/nosudo", body=orjson.dumps({"policy": policy}).decode()),
@@ -227,15 +239,15 @@ def with_tokens(side: Side, *, scans: bool = True) -> Side:
         ),
         Request("", "GET", "secret/config", wait=True),
     ):
-        answer = _until_ready(side, request)
-        if answer.status >= 400:
-            raise AssertionError(f"{side.server.address}: {request.path}: {answer.status} {answer.body!r}")
+        response = _until_ready(side, request)
+        if response.status >= 400:
+            raise AssertionError(f"{side.server.address}: {request.path}: {response.status} {response.body!r}")
     return side
 
 
 @contextlib.contextmanager
 def started(factory: ServerFactory) -> Iterator[Side]:
-    """Start a server for the transcripts."""
+    """Start a server and yield a connection to it."""
     with factory() as server, contextlib.closing(Side(server)) as side:
         yield side
 
@@ -246,16 +258,16 @@ def replay(
     theirs: tuple[ServerFactory, ServerFactory],
     **variables: str,
 ) -> list[Observation]:
-    """Play every case on a development server of each side, or on fresh sealed ones where it says so.
+    """Run every case against both sides, on shared dev servers or, for ``[sealed]`` cases, on new uninitialised ones.
 
-    ``ours`` and ``theirs``: how to start a development server and an uninitialised one. ``variables``: more of what
-    the transcripts may name.
+    ``ours`` and ``theirs`` are pairs of factories for a dev server and an uninitialised server. ``variables`` are
+    additional transcript variables.
     """
     observed: list[Observation] = []
     names = (f"c{number}" for number in itertools.count(1))
     with started(ours[0]) as mine, started(theirs[0]) as other:
-        everyday = mine, other
-        for side in everyday:
+        dev_sides = mine, other
+        for side in dev_sides:
             with_tokens(side)
             side.variables |= variables
         for case in cases:
@@ -263,5 +275,5 @@ def replay(
                 with started(ours[1]) as mine, started(theirs[1]) as other:
                     observed += play(case, next(names), mine, other)
             else:
-                observed += play(case, next(names), *everyday)
+                observed += play(case, next(names), *dev_sides)
     return observed

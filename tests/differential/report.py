@@ -1,4 +1,4 @@
-"""The differences of a replay as a table and as shares."""
+"""Reports the differences found by a replay, as a table and as agreement percentages."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from .sweep import ABSENT, mounted, operations
 
 @dataclass(slots=True)
 class Report:
-    """What a replay found, with the intended differences told apart.
+    """The results of a replay, with intended differences separated from unexplained ones.
 
-    Two answers *agree* when status, headers, keys, types and error texts are equal; values are a
-    second, stricter count.
+    Two responses *agree* if their status, headers, keys, types and error messages are equal. A second, stricter measure
+    also compares values.
     """
 
     observed: Sequence[Observation]
@@ -33,19 +33,22 @@ class Report:
         self.unexplained = []
 
         @cache
-        def about(aspect: str) -> list[Intended]:
+        def rows_for_aspect(aspect: str) -> list[Intended]:
             return [i for i in self.intended if re.fullmatch(i.aspect, aspect, re.DOTALL)]
 
         for observation in self.observed:
             for difference in observation.differences:
-                found = {i for i in about(difference.aspect) if i.explains(observation.request.line, difference)}
-                used |= found
-                if not found:
+                matching = {
+                    i for i in rows_for_aspect(difference.aspect) if i.explains(observation.request.line, difference)
+                }
+                used |= matching
+                if not matching:
                     self.unexplained.append((observation, difference))
         self.unused = [i for i in self.intended if i not in used]
 
     @property
     def agreeing_outright(self) -> float:
+        """The fraction of requests whose responses agree even without allowing for intended differences."""
         return 1 - sum(any(not d.of_value for d in o.differences) for o in self.observed) / len(self.observed)
 
     def _disagreeing(self, *, values: bool) -> dict[int, Observation]:
@@ -53,11 +56,12 @@ class Report:
 
     @property
     def agreeing(self) -> float:
-        """The share of requests that agree but for intended differences."""
+        """The fraction of requests whose responses agree except for intended differences."""
         return 1 - len(self._disagreeing(values=False)) / len(self.observed)
 
     @property
     def agreeing_in_values(self) -> float:
+        """Like ``agreeing``, but JSON values must also be equal."""
         return 1 - len(self._disagreeing(values=True)) / len(self.observed)
 
     def summary(self) -> str:
@@ -65,33 +69,37 @@ class Report:
             f"{len(self.observed)} requests: {self.agreeing_outright:.2%} agree outright, "
             f"{self.agreeing:.2%} but for intended differences, {self.agreeing_in_values:.2%} in values too"
         ]
-        asked = Counter(o.case.area for o in self.observed)
-        wrong = Counter(o.case.area for o in self._disagreeing(values=False).values())
+        totals = Counter(o.case.area for o in self.observed)
+        disagreements = Counter(o.case.area for o in self._disagreeing(values=False).values())
         lines += [
-            f"  {area:16} {count:5} requests {1 - wrong[area] / count:8.2%}" for area, count in sorted(asked.items())
+            f"  {area:16} {count:5} requests {1 - disagreements[area] / count:8.2%}"
+            for area, count in sorted(totals.items())
         ]
         lines += [f"  matches nothing: {entry.reason} ({entry.aspect})" for entry in self.unused]
         return "\n".join(lines)
 
     def table(self, limit: int | None = None) -> str:
-        """One row a kind of difference, the most frequent first, with the request that showed it first."""
+        """Format the unexplained differences, one per row and most frequent first, each with the first request that
+        caused it.
+        """
         rows: dict[Difference, list[Observation]] = defaultdict(list)
         for observation, difference in self.unexplained:
             rows[difference].append(observation)
         lines = [
-            f"{len(where):4} | {where[0].case.area}: {where[0].case.name}: {where[0].request.line[:120]}"
+            f"{len(observations):4} | {observations[0].case.area}: {observations[0].case.name}: "
+            f"{observations[0].request.line[:120]}"
             f" | {difference.aspect} | ours: {difference.ours[:200]!r} | theirs: {difference.theirs[:200]!r}"
-            for difference, where in sorted(rows.items(), key=lambda r: (r[0].of_value, -len(r[1])))
+            for difference, observations in sorted(rows.items(), key=lambda r: (r[0].of_value, -len(r[1])))
         ]
-        left = len(lines) - limit if limit is not None and len(lines) > limit else 0
-        return "\n".join([*lines[:limit], *([f"... {left} more rows"] if left else [])])
+        omitted = len(lines) - limit if limit is not None and len(lines) > limit else 0
+        return "\n".join([*lines[:limit], *([f"... {omitted} more rows"] if omitted else [])])
 
 
 def never_asked(cases: Iterable[Case]) -> list[str]:
-    """The operations (``VERB path``) that Caveau has and no compared request of ``cases`` is of."""
-    asked = {_operation(request) for case in cases for request in case.requests if not request.setup}
+    """Return Caveau's operations (``VERB path``) that no compared request in ``cases`` exercises."""
+    covered = {_operation(request) for case in cases for request in case.requests if not request.setup}
     by_verb: dict[str, str] = defaultdict(str)
-    for verb, path in asked:
+    for verb, path in covered:
         by_verb[verb] += f"{path}\n"
     return [
         f"{verb} {path}"
@@ -110,12 +118,12 @@ def _operation(request: Request) -> tuple[str, str]:
 
 
 def _pattern(path: str) -> str:
-    """Of the lines with paths that a template stands for."""
+    """Return a regular expression that matches lines with the paths that an OpenAPI path template covers."""
     return "^" + re.sub(r"\\\{\w+\\\}", r"[^?\\n]+", re.escape(mounted(path))) + "$"
 
 
 def coverage(cases: Iterable[Case]) -> str:
-    """How many of the operations are asked, which are not, and what Caveau has not."""
+    """Describe how many operations the cases cover, which they miss, and which Caveau does not implement."""
     cases = list(cases)
     total = sum(len(entry["operations"]) for paths in operations().values() for entry in paths.values())
     missing = never_asked(cases)

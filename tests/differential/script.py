@@ -1,6 +1,6 @@
-"""The transcripts under ``cases/``: which requests both servers are asked, in which order.
+"""Parses the transcripts under ``cases/``, which list the requests to send to both servers, in order.
 
-A file holds cases, a case holds requests, one a line:
+A file contains cases, and a case contains requests, one per line:
 
     case reading a deleted version [kv2]
     - POST $kv2/data/a {"data": {"x": 1}}
@@ -10,15 +10,18 @@ A file holds cases, a case holds requests, one a line:
     POST auth/token/create {"policies": ["p"]} => t=auth.client_token
     t GET auth/token/lookup-self
 
-- ``[kv2]`` mounts a fresh engine (``kv1``, ``kv2``) whose path is ``$kv2``; ``[sealed]`` gives the
-  case a pair of servers of its own which nobody has initialised. ``$n`` is a name only this case has.
-- A line is ``[-] [WHO] VERB PATH [BODY] [| Header: value] [| option] [=> name=json.path ...]``.
-  A leading ``-`` is set-up: it has to work on both sides and is not compared. ``WHO`` is ``root``
-  (the default), ``anon``, ``weak`` (only the default policy), ``nosudo`` (everything but sudo) or a
-  captured variable. A path is below ``/v1/`` unless it starts with ``/``. The body is sent as it stands.
-- Options: ``shape`` compares keys and types but no values, ``depth=N`` looks N levels deep, ``wait``
-  repeats a set-up request for a few seconds until it succeeds.
-- ``$name`` is a captured or built-in variable; ``#`` in the first column is a comment.
+``[kv2]`` mounts a new engine (``kv1``, ``kv2``) whose path is ``$kv2``. ``[sealed]`` gives the case its own pair of
+uninitialised servers. ``$n`` is a name that is unique to the case.
+
+A line is ``[-] [WHO] VERB PATH [BODY] [| Header: value] [| option] [=> name=json.path ...]``. A leading ``-`` marks a
+setup request, which must succeed on both sides and is not compared. ``WHO`` is ``root`` (the default), ``anon``,
+``weak`` (only the default policy), ``nosudo`` (everything but sudo) or a captured variable. A path is relative to
+``/v1/`` unless it starts with ``/``. The body is sent verbatim.
+
+Options: ``shape`` compares keys and types but not values, ``depth=N`` compares N levels deep, and ``wait`` retries a
+setup request until it succeeds or times out.
+
+``$name`` is a captured or built-in variable. ``#`` in the first column starts a comment.
 """
 
 from __future__ import annotations
@@ -63,7 +66,7 @@ class Case:
 
 
 def fill(text: str, variables: dict[str, str]) -> str:
-    """``text`` with every ``$name`` replaced; an unknown name stays as it is."""
+    """Replace every ``$name`` in ``text`` with its value. Unknown names are left unchanged."""
     return _VARIABLE.sub(lambda m: variables.get(m[1], m[0]), text)
 
 
@@ -111,5 +114,5 @@ def parse(text: str, area: str) -> list[Case]:
 
 
 def load(directory: Path = CASES) -> list[Case]:
-    """Every case of every transcript, in the order of the files' names."""
+    """Load the cases of all transcripts in ``directory``, ordered by file name."""
     return [case for path in sorted(directory.glob("*.txt")) for case in parse(path.read_text(), path.stem)]

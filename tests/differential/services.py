@@ -1,4 +1,4 @@
-"""The services that both sides of a comparison use, as the variables of the transcripts name them."""
+"""Transcript variables for the external services that both sides of a comparison use."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ _DATABASE = "compared"
 
 
 def needs_slow_service(case: Case) -> bool:
-    """Whether a case needs RabbitMQ or a real API server of Kubernetes, which take long to start."""
-    return "cluster" in case.needs or any("$mquri" in each.line for each in case.requests)
+    """Return whether a case needs RabbitMQ or a real Kubernetes API server, both of which are slow to start."""
+    return "cluster" in case.needs or any("$mquri" in request.line for request in case.requests)
 
 
 def postgresql_variables(cluster: Cluster) -> dict[str, str]:
-    """A database: its URL with placeholders, its superuser, and a user for static roles. Their names are always the
-    same, because recorded answers contain them."""
+    """Create a database if necessary, and return variables for its URL template, its superuser and a static role user.
+
+    The names are fixed because recorded responses contain them.
+    """
     if not cluster.psql(f"SELECT 1 FROM pg_database WHERE datname = '{_DATABASE}'"):
         cluster.psql(f"CREATE DATABASE {_DATABASE}")
         cluster.psql(f"CREATE ROLE app_{_DATABASE} LOGIN")
@@ -34,7 +36,7 @@ def postgresql_variables(cluster: Cluster) -> dict[str, str]:
 
 
 def api_variables(api: Api) -> dict[str, str]:
-    """The API server that is asked about the tokens of pods, and two tokens."""
+    """Return variables for the Kubernetes API server that reviews pod tokens, and for two tokens."""
     return {
         "k8s": api.address,
         "k8s_ca": json.dumps(api.ca)[1:-1],
@@ -48,6 +50,10 @@ def rabbitmq_variables(node: RabbitMq) -> dict[str, str]:
 
 
 def cluster_variables(request: pytest.FixtureRequest) -> dict[str, str]:
-    """A real API server of Kubernetes, on which both sides create service accounts."""
-    made = request.getfixturevalue("kubernetes")
-    return {"kube": made.address, "kube_ca": json.dumps(made.ca)[1:-1], "kube_creator": made.token("caveau", "caveau")}
+    """Return variables for a real Kubernetes API server, on which both sides create service accounts."""
+    cluster = request.getfixturevalue("kubernetes")
+    return {
+        "kube": cluster.address,
+        "kube_ca": json.dumps(cluster.ca)[1:-1],
+        "kube_creator": cluster.token("caveau", "caveau"),
+    }

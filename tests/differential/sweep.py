@@ -1,8 +1,8 @@
-"""Every operation of the API asked in every plain way, made from ``operations.json``.
+"""Generates cases that call every API operation in every basic way, from ``operations.json``.
 
-``operations.json`` lists what OpenBao 2.7.2 declares in the areas that Caveau serves: a path, whether
-it needs a token or sudo, and its operations with the fields of their bodies. The transcripts ask what
-a person would think of; the sweep makes sure that nothing was forgotten. `ABSENT` says what Caveau has not.
+``operations.json`` lists what OpenBao 2.7.2 declares in the areas that Caveau serves: each path, whether it needs a
+token or sudo, and its operations with their body fields. The handwritten transcripts cover the expected uses, and the
+sweep ensures that no operation is missed. `ABSENT` lists what Caveau does not implement.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ _SHAPE_ONLY = (
     "sys/plugins/catalog",
     "sys/key-status",
     "auth/token/accessors",
-    "identity/alias",  # of everything that the transcripts have left, in any order
+    "identity/alias",  # Lists everything that the transcripts have left behind, in any order.
     "identity/entity",
     "identity/group",
     "identity/oidc/.well-known",
@@ -70,8 +70,8 @@ _DEPTH = {
     "sys/loggers": 1,
     "sys/plugins/catalog": 2,
 }
-# These would end the servers' service, or the tokens of the cases to come; and whether a tidy is still
-# running when the next one is asked for is a matter of luck.
+# Called with a valid token, these would take the servers out of service or revoke tokens that later cases need. For the
+# tidy operations, whether the previous run has finished by the next request depends on timing.
 _ONLY_ANONYMOUS = (
     "sys/seal",
     "sys/step-down",
@@ -80,7 +80,7 @@ _ONLY_ANONYMOUS = (
     "$approle/tidy/secret-id",
     "sys/leases/tidy",
 )
-# They have no end, take long, or tell of the requests of this very moment; transcripts ask them.
+# These stream forever, take long, or report on the requests in flight. The transcripts cover them.
 _NOT_SWEPT = (
     "/sys/monitor", "/sys/pprof", "/sys/metrics", "/sys/in-flight-req", "/ssh/config/ca", "/ssh/issuers/import",
 )  # fmt: skip
@@ -98,18 +98,18 @@ ABSENT = {
     },
     "/sys/workflows/": "OpenBao's language for combining requests; Vault's clients send them one by one",
 }
-"""By the beginning of its path, what OpenBao declares and Caveau does not have, and why."""
+"""Path prefixes that OpenBao declares and Caveau does not implement, with the reason for each."""
 
 
 @cache
 def declared() -> dict[str, dict[str, Any]]:
     """Area -> path -> ``{"unauthenticated", "sudo", "params", "operations": {VERB: {"body": {...}}}}``."""
-    found: dict[str, dict[str, Any]] = orjson.loads(Path(__file__).with_name("operations.json").read_bytes())
-    return found
+    areas: dict[str, dict[str, Any]] = orjson.loads(Path(__file__).with_name("operations.json").read_bytes())
+    return areas
 
 
 def operations() -> dict[str, dict[str, Any]]:
-    """Of `declared`, what Caveau has."""
+    """Return the subset of `declared` that Caveau implements."""
     return {
         area: {path: entry for path, entry in paths.items() if not path.startswith(tuple(ABSENT))}
         for area, paths in declared().items()
@@ -117,7 +117,7 @@ def operations() -> dict[str, dict[str, Any]]:
 
 
 def mounted(template: str) -> str:
-    """A path of the description where the cases have it."""
+    """Rewrite an OpenAPI path to use the transcript variable for its mount."""
     for name, value in _MOUNTED.items():
         if template.startswith(name):
             return value.strip("/") + template.removeprefix(name.rstrip("/"))
@@ -125,20 +125,24 @@ def mounted(template: str) -> str:
 
 
 def _path(template: str) -> str:
+    """Return a concrete request path for an OpenAPI path template."""
     for name, value in _PLACEHOLDERS.items():
         template = template.replace(name, value)
     return "/".join("zq-$n" if part.startswith("{") else part for part in mounted(template).split("/"))
 
 
 def _asked(path: str, verbs: set[str], *, unusual: bool) -> Iterator[tuple[str, str, str, str]]:
-    """``(who, verb, path, body)`` for every way to ask. ``unusual``: also with other verbs, fields and path endings."""
-    everybody = ("anon", "nobody", "weak", "nosudo", "root")
-    who_may = ("anon", "nobody") if path in _ONLY_ANONYMOUS else everybody
+    """Yield ``(who, verb, path, body)`` for each variant of a request to ``path``.
+
+    ``unusual`` adds other verbs, unknown fields and trailing slashes.
+    """
+    all_callers = ("anon", "nobody", "weak", "nosudo", "root")
+    callers = ("anon", "nobody") if path in _ONLY_ANONYMOUS else all_callers
     for verb in sorted(verbs):
-        for who in who_may:
-            if who != "nobody" or verb == min(verbs):  # an unknown token is refused whatever it asks for
+        for who in callers:
+            if who != "nobody" or verb == min(verbs):  # An unknown token is denied for every verb, so one is enough.
                 yield who, verb, path, ""
-        if "root" not in who_may or not unusual:
+        if "root" not in callers or not unusual:
             continue
         match verb:
             case "POST":
@@ -163,27 +167,30 @@ def _asked(path: str, verbs: set[str], *, unusual: bool) -> Iterator[tuple[str, 
 
 
 def sweep(share: int = 1) -> Iterator[Case]:
-    """``share``: ask one path in so many in the unusual ways too, which mostly depend on code that all paths share."""
+    """Yield a case for each path.
+
+    Only one path in ``share`` also gets the unusual variants, which mostly test code that all paths have in common.
+    """
     for area, paths in operations().items():
         for number, (template, entry) in enumerate(paths.items()):
             if template.startswith(_NOT_SWEPT):
                 continue
             path = _path(template)
             case = Case(f"sweep {area}", template, frozenset({area.replace("-v", "")} & MOUNTS.keys()))
-            for who, verb, asked, body in _asked(path, set(entry["operations"]), unusual=number % share == 0):
+            for who, verb, target, body in _asked(path, set(entry["operations"]), unusual=number % share == 0):
                 depth = (
-                    1 if "?help" in asked else next((d for start, d in _DEPTH.items() if path.startswith(start)), 99)
+                    1 if "?help" in target else next((d for start, d in _DEPTH.items() if path.startswith(start)), 99)
                 )
                 case.requests.append(
                     Request(
-                        f"{'' if who == 'root' else who + ' '}{verb} {asked}{' ' + body if body else ''}",
+                        f"{'' if who == 'root' else who + ' '}{verb} {target}{' ' + body if body else ''}",
                         verb,
-                        asked,
+                        target,
                         who,
                         body,
                         depth=depth,
                         headers=(("Content-Type", "application/merge-patch+json"),) if verb == "PATCH" else (),
-                        shape_only="?help" in asked or path.startswith(_SHAPE_ONLY),
+                        shape_only="?help" in target or path.startswith(_SHAPE_ONLY),
                     )
                 )
             yield case

@@ -1,4 +1,4 @@
-"""The comparison sees what a client would notice, and nothing else."""
+"""The comparison reports the differences that a client would notice, and no others."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Caveau and OpenBao answer alike: the same requests to both, and every difference accounted for.
+"""Sends the same requests to Caveau and OpenBao, and checks that every difference in the responses is accounted for.
 
-These comparisons take minutes. For each change, ``test_vault.py`` compares the same requests with recorded answers.
+These comparisons take minutes. On every change, ``test_vault.py`` compares the same requests with recorded responses.
 
-``DIFFERENTIAL_AREAS=kv_v2,token`` plays only those transcripts (and then asks nothing of unused rows);
-``DIFFERENTIAL_REPORT=FILE`` writes the whole table of differences there.
+``DIFFERENTIAL_AREAS=kv_v2,token`` runs only those transcripts, and skips the check for unused rows.
+``DIFFERENTIAL_REPORT=FILE`` writes the full table of differences to that file.
 """
 
 from __future__ import annotations
@@ -46,7 +46,9 @@ def _cases(cluster: dict[str, str]) -> list[Case]:
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest) -> dict[str, str]:
-    """A real API server, on which both sides create service accounts. Empty if none is installed."""
+    """Variables for a real Kubernetes API server, on which both sides create service accounts. Empty if none is
+    installed.
+    """
     try:
         return cluster_variables(request)
     except pytest.skip.Exception:
@@ -68,12 +70,12 @@ def test_caveau_agrees_with_bao(
         **postgresql_variables(postgresql), **api_variables(api), **cluster, **rabbitmq_variables(rabbitmq),
     }  # fmt: skip
     report = Report(replay(cases, CAVEAU, BAO, **variables))
-    told = f"{report.summary()}\n{'' if _areas else coverage(cases)}"
-    record_property("differential", f"{told}\n{report.table(limit=150)}")
+    summary = f"{report.summary()}\n{'' if _areas else coverage(cases)}"
+    record_property("differential", f"{summary}\n{report.table(limit=150)}")
     if path := os.environ.get("DIFFERENTIAL_REPORT"):
-        Path(path).write_text(f"{told}\n{report.table()}\n")
-    clients = [f"{seen.request.line}: {found}" for seen, found in report.unexplained
-               if seen.case.area == "kubernetes_clients" and not found.of_value]  # fmt: skip
+        Path(path).write_text(f"{summary}\n{report.table()}\n")
+    clients = [f"{observation.request.line}: {difference}" for observation, difference in report.unexplained
+               if observation.case.area == "kubernetes_clients" and not difference.of_value]  # fmt: skip
     assert clients == []
     assert report.agreeing >= AT_LEAST
     assert _areas or not cluster or not report.unused
@@ -87,18 +89,19 @@ def test_bao_agrees_with_itself(
     api: Api,
     cluster: dict[str, str],
 ) -> None:
-    """What is left when both sides are the same is noise that the comparison should have evened out.
+    """Any difference between OpenBao and itself is noise that the comparison should have normalized.
 
-    A few of bao's answers vary by luck (which check a wrong share fails first): what differs has to differ twice.
+    A few of its responses are nondeterministic (such as which check a wrong key share fails first), so a difference
+    must occur in two runs.
     """
 
-    def compared() -> Report:
+    def run_comparison() -> Report:
         variables = {
         **postgresql_variables(postgresql), **api_variables(api), **cluster, **rabbitmq_variables(rabbitmq),
     }  # fmt: skip
         return Report(replay(_cases(cluster), BAO, BAO, **variables), intended=())
 
-    report = compared()
+    report = run_comparison()
     record_property("differential", report.summary())
-    if left := set(report.table().splitlines()):
-        assert not left & set(compared().table().splitlines())
+    if remaining := set(report.table().splitlines()):
+        assert not remaining & set(run_comparison().table().splitlines())

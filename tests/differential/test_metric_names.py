@@ -1,4 +1,4 @@
-"""Metrics have the names, kinds and labels that they have in OpenBao and Vault, so that their dashboards work."""
+"""Metrics have the same names, types and labels as in OpenBao and Vault, so that existing dashboards work."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ OF_VAULT = {
     "vault_audit_log_request_failure", "vault_audit_log_response_failure", "vault_core_response_status_code",
     "vault_token_create", "vault_token_createAccessor", "vault_token_create_root", "vault_token_store",
 }  # fmt: skip
-"""What dashboards and alerts for Vault use, and OpenBao does not have or has only after a failure."""
+"""Metrics that Vault's dashboards and alerts use, and that OpenBao lacks or reports only after a failure."""
 
 
 def ask(server: Server, method: str, path: str, body: Any = None) -> bytes:
@@ -53,12 +53,12 @@ def ask(server: Server, method: str, path: str, body: Any = None) -> bytes:
         method=method,
     )
     with urllib.request.urlopen(request, timeout=30) as response:
-        found: bytes = response.read()
-        return found
+        content: bytes = response.read()
+        return content
 
 
 def used(server: Server) -> dict[str, tuple[str, frozenset[str]]]:
-    """Kind and names of labels of every metric, once a server has had something to do."""
+    """Send a variety of requests to the server, and return the type and label names of each of its metrics."""
     ask(server, "POST", "secret/data/a", {"data": {"x": 1}})
     ask(server, "GET", "secret/data/a")
     ask(server, "DELETE", "secret/metadata/a")
@@ -82,7 +82,7 @@ def used(server: Server) -> dict[str, tuple[str, frozenset[str]]]:
         text = ask(server, "GET", "sys/metrics?format=prometheus").decode()
         if all(name in text for name in WITHOUT_AUDIT) or time.monotonic() > deadline:
             break
-        time.sleep(0.5)  # OpenBao measures its gauges every ten seconds, not all at the same time
+        time.sleep(0.5)  # OpenBao updates its gauges every ten seconds, and not all at the same time.
     return families(text)
 
 
@@ -105,12 +105,12 @@ def test_metrics_are_called_as_they_are_in_openbao() -> None:
 
 @pytest.mark.long
 def test_metrics_are_called_as_they_are_in_vault(tmp_path: Path) -> None:
-    shown = []
+    metrics = []
     with vault_server() as vault, caveau_server() as caveau:
         for server, log in (vault, "vault"), (caveau, "caveau"):
             ask(server, "POST", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / log)}})
             ask(server, "POST", "auth/token/create", {})
-            found = families(ask(server, "GET", "sys/metrics?format=prometheus").decode())
-            shown.append({name: found.get(name) for name in OF_VAULT})
-    assert shown[0] == shown[1]
-    assert None not in shown[0].values()
+            by_name = families(ask(server, "GET", "sys/metrics?format=prometheus").decode())
+            metrics.append({name: by_name.get(name) for name in OF_VAULT})
+    assert metrics[0] == metrics[1]
+    assert None not in metrics[0].values()

@@ -1,8 +1,8 @@
-"""What Vault or OpenBao restricts with a field of a request, Caveau restricts too, or refuses.
+"""If Vault or OpenBao has a request field that restricts access, Caveau either enforces it too or rejects it.
 
-``missing_fields.txt`` has the fields that the OpenAPI documents of Vault 2.0.1 and OpenBao 2.7.2 declare, and that
-Caveau did not have when it was written, with their paths. Unknown fields are ignored with a warning. Each row says why
-nothing becomes less restricted by this, or that the field is refused.
+``missing_fields.txt`` lists the fields, with their paths, that the OpenAPI documents of Vault 2.0.1 and OpenBao 2.7.2
+declare and that Caveau lacked when the file was written. Unknown fields are ignored with a warning, so each row either
+explains why ignoring the field loosens no restriction, or states that the field is rejected.
 """
 
 from __future__ import annotations
@@ -19,39 +19,42 @@ ROWS = [line.split(" | ") for line in Path(__file__).with_name("missing_fields.t
 
 
 def parameters(server: Server, path: str) -> type[Params]:
-    """The parameters of the operation that writes to a path, in which ``{}`` stands for any name."""
+    """Return the parameter class of the update operation at ``path``, in which ``{}`` stands for any name."""
     mount, rest = server.tenant.router.match(path.removeprefix("/"))
     for route in mount.engine.routes:
-        if route.op == "update" and rest in (re.sub(r"\{\w+\}", "{}", each) for each in route.openapi_paths()):
+        if route.op == "update" and rest in (re.sub(r"\{\w+\}", "{}", template) for template in route.openapi_paths()):
             return route.params
     raise AssertionError(f"Caveau does not write to {path} any more")
 
 
 @pytest.fixture
 async def server():
-    made = await Server().start()
+    test_server = await Server().start()
     for path in {path.removeprefix("/") for _, _, paths in ROWS for path in paths.split()}:
         first, second = path.split("/")[:2]
-        point, type_ = (f"auth/{second}", second) if first == "auth" else (f"mounts/{first}", first)
-        if first not in ("sys", "identity") and made.tenant.router.match(f"{point.removeprefix('mounts/')}/") is None:
+        mount_path, type_ = (f"auth/{second}", second) if first == "auth" else (f"mounts/{first}", first)
+        if (
+            first not in ("sys", "identity")
+            and test_server.tenant.router.match(f"{mount_path.removeprefix('mounts/')}/") is None
+        ):
             options = {"options": {"version": "2"}} if type_ == "kv-v2" else {}
-            await made.call("update", f"sys/{point}", {"type": type_.removesuffix("-v2"), **options})
-    yield made
-    await made.core.stop()
+            await test_server.call("update", f"sys/{mount_path}", {"type": type_.removesuffix("-v2"), **options})
+    yield test_server
+    await test_server.core.stop()
 
 
 async def test_no_restriction_is_ignored(server):
     for name, reason, paths in ROWS:
         for path in paths.split():
             params = parameters(server, path)
-            if name in params.specs:  # Caveau has it by now
+            if name in params.specs:  # Caveau has since implemented the field.
                 continue
             if reason == "refused":
                 captures = {spec.name: "x" for spec in params.specs.values() if spec.required}
                 with pytest.raises(InvalidRequest, match=name):
                     params.load({name: "x"}, captures)
-                for nothing in (None, "", [], False, 0):  # as Terraform sends it
-                    assert params.load({name: nothing}, captures)[1] == []
+                for empty_value in (None, "", [], False, 0):  # Terraform sends unset fields as empty values.
+                    assert params.load({name: empty_value}, captures)[1] == []
             else:
                 assert name not in params.refused
                 assert len(reason) > 5

@@ -1,4 +1,4 @@
-"""Caveau's own description (OpenAPI) declares what OpenBao's declares, for every operation it serves."""
+"""Caveau's OpenAPI document declares everything that OpenBao's does, for every operation that Caveau serves."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from caveau.tests.peers import Server, bao_server, caveau_server
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
-# Facts of OpenBao's that Caveau does not declare: a regular expression over the fact, and why.
+# Declarations of OpenBao that Caveau omits: a regular expression for each, with the reason.
 _LEFT_OUT = {
     r"/auth/cert/certs/\{name\} post lease integer": "the name that ttl had before Vault 0.7",
     r"/auth/jwt/role/\{name\} post (cel_program object|message string)": "OpenBao mixes the fields of cel/role/ in, which are for its own language",  # noqa: E501
@@ -26,16 +26,18 @@ _LEFT_OUT = {
 
 
 def _served() -> set[str]:
-    """The paths of this comparison, as a development server with its ``secret/`` mount declares them."""
+    """Return the compared paths, as a dev server with its ``secret/`` mount declares them."""
     return {
         path.replace("/kv-v2/", "/secret/") for area, paths in operations().items() if area != "kv-v1" for path in paths
     }
 
 
 def _declared(document: dict[str, Any]) -> Iterator[tuple[str, ...]]:
-    """Facts: ``(path, flag)``, ``(path, verb)``, ``(path, verb, query argument)``, ``(path, verb, field, type)``.
+    """Yield the declarations in an OpenAPI document as tuples.
 
-    Folders are declared like objects in OpenBao's document, and with a slash in Vault's and ours."""
+    Each is ``(path, flag)``, ``(path, verb)``, ``(path, verb, query argument)`` or ``(path, verb, field, type)``. List
+    paths have a trailing slash in Vault's and Caveau's documents but not in OpenBao's, so it is ignored.
+    """
     schemas, served = document.get("components", {}).get("schemas", {}), _served()
     for path, item in document["paths"].items():
         path = path if path in served else path.rstrip("/")
@@ -56,12 +58,14 @@ def _declared(document: dict[str, Any]) -> Iterator[tuple[str, ...]]:
 
 
 def _type(field: dict[str, Any]) -> str:
-    """Durations are a kind of their own: strings in Vault's document and ours, integers in OpenBao's."""
+    """Return a field's type. Durations are their own type, being strings in Vault and Caveau but integers in
+    OpenBao.
+    """
     return "duration" if field.get("format") in ("seconds", "duration") else str(field.get("type"))
 
 
 def _describe(server: Server) -> set[tuple[str, ...]]:
-    """What a server declares, with what is compared mounted at the paths of their names."""
+    """Mount the compared engines and auth methods at their default paths, and return the server's declarations."""
     for path in (
         "auth/approle",
         "auth/cert",
@@ -93,15 +97,15 @@ def test_caveau_declares_what_openbao_declares(record_property: Callable[[str, o
         theirs, ours = _describe(bao), _describe(caveau)
     missing = [" ".join(fact) for fact in sorted(theirs - ours)]
     unexplained = [fact for fact in missing if not any(re.fullmatch(row, fact) for row in _LEFT_OUT)]
-    idle = [row for row in _LEFT_OUT if not any(re.fullmatch(row, fact) for fact in missing)]
+    unused_rows = [row for row in _LEFT_OUT if not any(re.fullmatch(row, fact) for fact in missing)]
     record_property(
         "differential",
         "\n".join([f"{len(theirs) - len(missing)} of the {len(theirs)} facts OpenBao declares; missing:", *missing]),
     )
-    assert (unexplained, idle) == ([], [])
+    assert (unexplained, unused_rows) == ([], [])
 
 
 def test_openbao_declares_the_operations_the_sweep_asks() -> None:
     with bao_server() as bao:
-        found = {fact[0] for fact in _describe(bao)}
-    assert _served() <= found
+        declared_paths = {fact[0] for fact in _describe(bao)}
+    assert _served() <= declared_paths

@@ -1,4 +1,4 @@
-"""Transcripts are read as their format says, and the report counts intended differences honestly."""
+"""Tests for transcript parsing and for how the report counts intended differences."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_every_operation_is_asked() -> None:
     assert len(never_asked(load())) > 10, "the transcripts alone do not ask everything"
     paths = [path for area in declared().values() for path in area]
     assert len(paths) > sum(map(len, operations().values()))
-    assert not [beginning for beginning in ABSENT if not any(path.startswith(beginning) for path in paths)]
+    assert not [prefix for prefix in ABSENT if not any(path.startswith(prefix) for path in paths)]
     names = [(case.area, case.name) for case in load()]
     assert len(names) == len(set(names))
 
@@ -40,8 +40,8 @@ def test_every_operation_is_asked() -> None:
 def test_intended_differences_agree_and_unused_rows_show() -> None:
     status, value = Difference("status", "200", "204"), Difference("value a", "1", "2")
     observed = [
-        Observation(CASE, parse_request(f"GET {n}"), found)
-        for n, found in (("a", []), ("b", [status]), ("c", [value]), ("d", [status, value]))
+        Observation(CASE, parse_request(f"GET {n}"), differences)
+        for n, differences in (("a", []), ("b", [status]), ("c", [value]), ("d", [status, value]))
     ]
     useful = Intended("on purpose", aspect="status", request="GET b")
     useless = Intended("never happens", aspect="error")

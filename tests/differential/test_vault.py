@@ -1,4 +1,4 @@
-"""Caveau and Vault answer alike: status, headers, fields and values, but for what ``intended_vault.py`` explains."""
+"""Caveau's responses match Vault's in status, headers, fields and values, except as listed in ``intended_vault.py``."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_caveau_agrees_with_vault(
     api: Api,
     share: int,
 ) -> None:
-    """``share``: one case in so many. Only the whole comparison uses the services that take long to start."""
+    """Compare one case in ``share``. Only the full comparison uses the services that are slow to start."""
     cases, recording = _cases(), vault.Recording.load()
     variables = postgresql_variables(postgresql) | api_variables(api)
     if RECORDING:

@@ -1,7 +1,7 @@
 """Compares Caveau with Vault 2.0.1.
 
-Vault's answers are recorded, so that only Caveau has to be asked. ``recorded/vault.json.xz`` has them for each case. If
-a case has changed, record its answers again:
+Vault's responses to each case are recorded in ``recorded/vault.json.xz``, so that only Caveau has to run. After
+changing a case, record its responses again:
 
     VAULT_RECORD=1 scripts/test tests/differential/test_vault.py
 """
@@ -26,21 +26,21 @@ from .script import Case, Request
 
 FILE = FOLDER / "vault.json.xz"
 _LACKING = re.compile("unsupported path|enterprise-only feature")
-"""What Vault says about operations that it does not have. They are not compared."""
+"""Vault's errors for operations that it does not implement, which are not compared."""
 _OF_ALL = re.compile(
     r"(LIST|GET) (sys/(mounts|auth|polic|internal/ui/mounts|leases/lookup)|auth/token/roles)"
     r"|LIST (identity|auth/token)|identity/.*list=true|identity/oidc/.well-known/keys"
 )
-"""Requests for lists of what all cases have made."""
+"""Requests that list objects created by any of the cases."""
 _DAYS = 1_000_000  # seconds
 
 Answers = list[Any] | None
-"""Vault's answers to the requests of a case. None: Vault lacks something that the case needs."""
+"""Vault's responses to the requests of a case, or None if Vault lacks a feature that the case needs."""
 
 
 @dataclass(slots=True)
 class Recording:
-    """The answers of Vault, by the digest of a case."""
+    """Vault's recorded responses, keyed by case digest."""
 
     answers: dict[str, Answers] = field(default_factory=dict)
 
@@ -49,19 +49,19 @@ class Recording:
         return cls(orjson.loads(lzma.decompress(FILE.read_bytes())) if FILE.exists() else {})
 
     def save(self, cases: Iterable[Case]) -> None:
-        """Write the answers to these cases."""
-        kept = {key: self.answers[key] for key in sorted(map(digest, cases))}
-        FILE.write_bytes(lzma.compress(orjson.dumps(kept), preset=9))
+        """Write the responses for these cases to the recording file, dropping all others."""
+        retained = {key: self.answers[key] for key in sorted(map(digest, cases))}
+        FILE.write_bytes(lzma.compress(orjson.dumps(retained), preset=9))
 
 
 def digest(case: Case) -> str:
-    """What a case is known by. It changes with its requests."""
+    """Return the key of a case in the recording. It changes with the case's name and the ``repr`` of its requests."""
     lines = [case.area, case.name, *sorted(case.needs), *map(repr, case.requests)]
     return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:12]
 
 
 class Recorder:
-    """Passes requests on to a server, and keeps its answers."""
+    """Forwards requests to a server and records its responses."""
 
     def __init__(self, side: Side) -> None:
         self._side = side
@@ -69,20 +69,20 @@ class Recorder:
         self.answers: list[Any] = []
 
     def ask(self, request: Request) -> Answer:
-        answer = self._side.ask(request)
+        response = self._side.ask(request)
         if not request.setup:
-            line, status, headers, body = as_recorded(request, answer)
+            line, status, headers, body = as_recorded(request, response)
             self.answers.append([line, status, headers, _compared(body, request, request.depth)])
-        return answer
+        return response
 
 
 def _compared(value: Any, request: Request, depth: int, name: str = "") -> Any:
-    """What of a recorded body is compared. The rest would be most of the file."""
+    """Reduce a recorded body to the parts that are compared. The rest would make up most of the file."""
     match value:
         case dict():
-            return {key: _compared(each, request, depth - 1, key) for key, each in value.items()} if depth else {}
+            return {key: _compared(item, request, depth - 1, key) for key, item in value.items()} if depth else {}
         case list():
-            return [_compared(each, request, depth, name) for each in value]
+            return [_compared(item, request, depth, name) for item in value]
         case str() if name not in ("errors", TEXT) and (request.shape_only or name in RANDOM):
             return ""
         case int() if request.shape_only and not isinstance(value, bool):
@@ -91,43 +91,48 @@ def _compared(value: Any, request: Request, depth: int, name: str = "") -> Any:
 
 
 def replay(cases: Iterable[Case], recording: Recording, **variables: str) -> Iterator[Observation]:
-    """Play the cases to Caveau, and to Vault where the recording lacks its answers, which are then added."""
+    """Run the cases against Caveau and compare with the recording. Unrecorded cases run on Vault and are added to
+    it.
+    """
     with ExitStack() as stack:
-        everyday = with_tokens(stack.enter_context(started(caveau_server)))
-        everyday.variables |= variables
+        dev_side = with_tokens(stack.enter_context(started(caveau_server)))
+        dev_side.variables |= variables
         vault: Side | None = None
         for case in cases:
             key = digest(case)
             if key in recording.answers:
-                if (answers := recording.answers[key]) is not None:
-                    yield from _played(case, key, everyday, Recorded(answers))
+                if (responses := recording.answers[key]) is not None:
+                    yield from _played(case, key, dev_side, Recorded(responses))
                 continue
             if vault is None:
                 vault = with_tokens(stack.enter_context(started(vault_server)), scans=False)
                 vault.variables |= variables
-            with ExitStack() as own:
-                recorder = Recorder(own.enter_context(started(vault_server_sealed)) if case.sealed else vault)
+            with ExitStack() as case_stack:
+                recorder = Recorder(case_stack.enter_context(started(vault_server_sealed)) if case.sealed else vault)
                 try:
-                    found = list(_played(case, key, everyday, recorder))
+                    observations = list(_played(case, key, dev_side, recorder))
                 except BrokenScript:
                     recording.answers[key] = None
-                    for side in (everyday, vault):
+                    for side in (dev_side, vault):
                         dismount(case, _name(key), side)
                 else:
                     recording.answers[key] = recorder.answers
-                    yield from found
+                    yield from observations
 
 
-def _played(case: Case, key: str, everyday: Side, theirs: Respondent) -> Iterator[Observation]:
-    with started(caveau_server_sealed) if case.sealed else nullcontext(everyday) as ours:
+def _played(case: Case, key: str, dev_side: Side, theirs: Respondent) -> Iterator[Observation]:
+    """Run one case and yield its observations, omitting operations that Vault lacks and irrelevant differences."""
+    with started(caveau_server_sealed) if case.sealed else nullcontext(dev_side) as ours:
         for observation in play(case, _name(key), ours, theirs):
             if not any(_LACKING.search(difference.theirs) for difference in observation.differences):
-                found = [each for each in observation.differences if _counts(each, observation.request)]
-                yield replace(observation, differences=found)
+                relevant = [
+                    candidate for candidate in observation.differences if _counts(candidate, observation.request)
+                ]
+                yield replace(observation, differences=relevant)
 
 
 def _counts(difference: Difference, request: Request) -> bool:
-    """Whether a difference says something about the servers, and not about their age or what other cases have left."""
+    """Return whether a difference is due to server behaviour, and not to uptime or to data that other cases left."""
     sides = difference.ours, difference.theirs
     if re.fullmatch(r"value .*(ttl|lease_duration)", difference.aspect) and all(map(str.isdigit, sides)):
         return min(map(int, sides)) < _DAYS
@@ -135,8 +140,9 @@ def _counts(difference: Difference, request: Request) -> bool:
         return False
     if "LIST identity/" in request.line and difference.aspect == "status":
         return False
-    return not difference.aspect.endswith("error")  # each server has its own words
+    return not difference.aspect.endswith("error")  # Error messages differ between the servers.
 
 
 def _name(key: str) -> str:
+    """Return the value of ``$n`` for the case with this digest."""
     return f"c{key[:5]}"

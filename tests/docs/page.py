@@ -1,19 +1,19 @@
-"""A page of documentation that runs: its commands are typed into one shell, and what it shows is compared.
+"""Runs the commands of a documentation page in a single shell and compares their output with the page.
 
-In a page, HTML comments, which readers do not see, say what a test needs to know:
+HTML comments in a page, which readers do not see, give instructions to the test:
 
     <!-- file: NAME -->      the next fenced block is the content of this file
-    <!-- exit: N -->         the last command of the next console block ends with this code, not 0
-    <!-- run: COMMAND -->    readers run it in another terminal, as the text says. What takes more than a few lines is
-                             a function in the file beside this one that is named after the page, such as moving.sh
-    <!-- run -->             the next fenced block is a script, for readers to copy as a whole
-    <!-- include: PAGE -->   readers have run the commands of that page, which the text names
+    <!-- exit: N -->         the last command of the next console block exits with this code instead of 0
+    <!-- run: COMMAND -->    the text tells readers to run this in another terminal. Longer commands are functions
+                             in a file in this directory that is named after the page, such as moving.sh
+    <!-- run -->             the next fenced block is a script that readers copy as a whole
+    <!-- include: PAGE -->   readers have already run the commands of that page, as the text tells them to
     <!-- capture: NAME = RE --> group 1 of RE in the output of the last console block's last command
                              replaces the ``...`` of ``NAME=...`` in later commands
 
-A ``console`` block holds commands after ``$ ``, their further lines after ``> ``, and the output of each
-below it. Output that is not shown is not compared; ``...`` stands for any text, on a line of its own for
-any lines. Fixed addresses and paths of the page are those of the test's own server and folder.
+A ``console`` block contains commands after ``$ ``, continuation lines after ``> ``, and each command's output below it.
+Output is compared only if the page shows some. ``...`` matches any text or, on its own line, any lines. Fixed addresses
+and paths in the page are replaced by those of the test's own server and directory.
 """
 
 from __future__ import annotations
@@ -47,6 +47,8 @@ _PASTED = re.compile(r"\b(\w+)=(?:hvs)?\.{3}(?!\S)")
 
 @dataclass(slots=True)
 class Command:
+    """A shell command from a page, with the output lines that the page shows and its expected exit status."""
+
     text: str
     shown: list[str] = field(default_factory=list)
     status: int = 0
@@ -65,10 +67,10 @@ class Capture:
 
 
 def steps(page: str) -> Iterator[Command | File | Capture]:
-    """What a page does, in order."""
+    """Yield the commands, files and captures of a page, in order."""
     file, script, status = "", False, 0
-    for piece in _PIECE.finditer(page):
-        kind, value = piece["kind"], piece["value"]
+    for match in _PIECE.finditer(page):
+        kind, value = match["kind"], match["value"]
         if kind == "capture":
             yield Capture(*value.split(" = ", 1))
         elif kind == "exit":
@@ -80,13 +82,13 @@ def steps(page: str) -> Iterator[Command | File | Capture]:
             if value:
                 yield Command(value)
         elif script:
-            yield Command(piece["body"])
+            yield Command(match["body"])
             script = False
         elif file:
-            yield File(file, piece["body"])
+            yield File(file, match["body"])
             file = ""
-        elif piece["language"] == "console":
-            commands = list(_commands(piece["body"]))
+        elif match["language"] == "console":
+            commands = list(_commands(match["body"]))
             commands[-1].status, status = status, 0
             yield from commands
 
@@ -109,7 +111,7 @@ def _commands(block: str) -> Iterator[Command]:
 
 
 def matches(shown: list[str], output: str) -> bool:
-    """Whether the output is what the page shows of it."""
+    """Return whether ``output`` matches the lines that the page shows."""
     if not shown:
         return True
     pattern = ""
@@ -119,27 +121,30 @@ def matches(shown: list[str], output: str) -> bool:
         else:
             text = re.sub(r"\s+", " ", line.strip())
             pattern += re.escape(text).replace(re.escape("..."), r"[^\n]*").replace(r"\ ", r"[ \t]+") + "\n"
-    output = re.sub(r"\b(subject|issuer)=CN=", r"\1=CN = ", output)  # as older releases of OpenSSL write it
+    output = re.sub(r"\b(subject|issuer)=CN=", r"\1=CN = ", output)  # Older releases of OpenSSL use this format.
     lines = "".join(re.sub(r"[ \t]+", " ", line.strip()) + "\n" for line in output.strip("\n").splitlines())
     return re.fullmatch(pattern, lines) is not None
 
 
 class Shell:
-    """One shell for a page, in ``folder``. ``places``: text of the page to what it is here."""
+    """A shell in which the commands of one page run.
 
-    def __init__(self, folder: Path, places: dict[str, str]) -> None:
+    ``replacements`` maps addresses and paths in the page to those that the test uses.
+    """
+
+    def __init__(self, folder: Path, replacements: dict[str, str]) -> None:
         self.folder = folder
-        self.places = places
+        self.places = replacements
         self._environment: dict[str, str]
         self._process: subprocess.Popen[bytes]
         self._servers: list[Forked] = []
 
     def __enter__(self) -> Self:
-        kept = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_", "PYTHON"))}
+        inherited = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_", "PYTHON"))}
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-        home = self.folder / "home"  # readers work elsewhere
+        home = self.folder / "home"  # HOME differs from the working directory, as it does for readers.
         home.mkdir()
-        self._environment = kept | {"HOME": str(home), "PATH": path, "PS1": "", "TERM": "dumb"}
+        self._environment = inherited | {"HOME": str(home), "PATH": path, "PS1": "", "TERM": "dumb"}
         self._process = subprocess.Popen(
             ["/bin/sh"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=self.folder,
             env=self._environment, start_new_session=True,
@@ -147,7 +152,7 @@ class Shell:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End everything the page has started: the shell leads a process group of its own."""
+        """Stop every process that the page started. The shell leads its own process group."""
         for server in self._servers:
             server.terminate()
         with contextlib.suppress(ProcessLookupError):
@@ -161,8 +166,9 @@ class Shell:
             server.wait(SECONDS)
 
     def localize(self, text: str) -> str:
-        for there, here in self.places.items():
-            text = text.replace(there, here)
+        """Replace the page's addresses and paths in ``text`` with the test's."""
+        for documented, actual in self.places.items():
+            text = text.replace(documented, actual)
         return text
 
     def write(self, file: File) -> None:
@@ -171,16 +177,16 @@ class Shell:
         path.write_text(self.localize(file.content))
 
     def start_server(self, arguments: str, log: str) -> None:
-        """Start ``caveau server`` in another terminal. This is much quicker than from the shell."""
+        """Start ``caveau server`` by forking, which is much faster than starting it from the shell."""
         file = self.folder / log
         words = shlex.split(self.localize(arguments))
         self._servers.append(Forked(words, file, file, self.folder, self._environment))
         self._await_server(file, DEV_STARTED)
 
     def run(self, text: str) -> tuple[int, str]:
-        """Exit status and output of one command, as the page would show it."""
+        """Run one command and return its exit status and output, with the page's addresses and paths restored."""
         assert self._process.stdin
-        log = re.search(r">(\w\S*) 2>&1 &$", text)  # a command put into the background is a server
+        log = re.search(r">(\w\S*) 2>&1 &$", text)  # A background command is assumed to be a server.
         if log:
             (self.folder / log[1]).unlink(missing_ok=True)
         script = f"{{ {self.localize(text)}\n}} </dev/null\nprintf '\\n{_MARK} %s\\n' $?\n"
@@ -189,26 +195,27 @@ class Shell:
         status, output = self._read()
         if log:
             self._await_server(self.folder / log[1], DEV_STARTED if " -dev" in text else "started!")
-        for there, here in self.places.items():
-            output = output.replace(here, there)
+        for documented, actual in self.places.items():
+            output = output.replace(actual, documented)
         return status, output
 
     def _read(self) -> tuple[int, str]:
+        """Read until the end-of-command marker, and return the exit status and the output."""
         assert self._process.stdout
-        seen, deadline = b"", time.monotonic() + SECONDS
+        output, deadline = b"", time.monotonic() + SECONDS
         with selectors.DefaultSelector() as selector:
             selector.register(self._process.stdout, selectors.EVENT_READ)
-            while not (found := re.search(rb"\n" + _MARK.encode() + rb" (\d+)\n$", seen)):
+            while not (match := re.search(rb"\n" + _MARK.encode() + rb" (\d+)\n$", output)):
                 if not selector.select(max(0.0, deadline - time.monotonic())):
-                    raise TimeoutError(f"no end after {SECONDS} seconds: {seen.decode()}")
+                    raise TimeoutError(f"no end after {SECONDS} seconds: {output.decode()}")
                 chunk = os.read(self._process.stdout.fileno(), 65536)
                 if not chunk:
-                    raise EOFError(f"the shell has ended: {seen.decode()}")
-                seen += chunk
-        return int(found[1]), seen[: found.start()].decode()
+                    raise EOFError(f"the shell has ended: {output.decode()}")
+                output += chunk
+        return int(match[1]), output[: match.start()].decode()
 
     def _await_server(self, log: Path, ready: str) -> None:
-        """Wait until the server has written that it is ready."""
+        """Wait until ``ready`` appears in the server's log."""
         deadline = time.monotonic() + SECONDS
         while not log.exists() or ready not in log.read_text():
             if time.monotonic() > deadline:
@@ -217,7 +224,7 @@ class Shell:
 
 
 def run(page: str, shell: Shell) -> list[str]:
-    """Run a page; the disagreements between it and what happened."""
+    """Run a page and return the discrepancies between it and the actual results."""
     problems: list[str] = []
     captured: dict[str, str] = {}
     output = ""
@@ -227,11 +234,11 @@ def run(page: str, shell: Shell) -> list[str]:
         elif not number and "$!" not in page and (server := _SERVER.fullmatch(getattr(step, "text", ""))):
             shell.start_server(*server.groups())
         elif isinstance(step, Capture):
-            found = re.search(step.pattern, output)
-            assert found, f"{step.pattern!r} is not in:\n{output}"
-            captured[step.name] = found[1]
+            match = re.search(step.pattern, output)
+            assert match, f"{step.pattern!r} is not in:\n{output}"
+            captured[step.name] = match[1]
         else:
-            status, output = shell.run(_PASTED.sub(lambda found: f"{found[1]}='{captured[found[1]]}'", step.text))
+            status, output = shell.run(_PASTED.sub(lambda match: f"{match[1]}='{captured[match[1]]}'", step.text))
             if status != step.status:
                 problems.append(f"$ {step.text}\nends with {status}, not {step.status}:\n{output}")
             elif not matches(step.shown, output):

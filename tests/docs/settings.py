@@ -1,4 +1,4 @@
-"""The tables of settings in docs/configuration.md, from the fields that declare them and the text below each field."""
+"""Generates the settings tables in docs/configuration.md from the configuration fields and their docstrings."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ BLOCKS = {
 
 
 def texts(cls: type[Any]) -> dict[str, str]:
-    """The text below each field of a class."""
+    """Return the docstring of each field of a class, by field name."""
     [definition] = ast.parse(inspect.getsource(cls)).body
-    found = {}
+    docstrings = {}
     for above, below in pairwise(definition.body):
         match above, below:
             case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
-                found[name] = " ".join(text.split())
-    return found
+                docstrings[name] = " ".join(text.split())
+    return docstrings
 
 
 def default(item: Field[Any], kind: Any) -> str:
-    """A default as the page writes it."""
+    """Format a field's default value for the documentation."""
     value = item.default
     if kind is OCTAL:
         return f"`{value:04o}`"
@@ -51,7 +51,7 @@ def default(item: Field[Any], kind: Any) -> str:
 
 
 def rows(cls: type[Any]) -> Iterator[tuple[str, str, str, str]]:
-    """Name, default, example and meaning of each directive."""
+    """Yield the name, default, example and description of each directive."""
     meanings = texts(cls)
     for name, (field, kind) in directives(cls).items():
         assert field.name in meanings, f"{cls.__name__}.{field.name}: write what it means below it"

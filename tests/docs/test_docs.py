@@ -1,6 +1,6 @@
-"""Every command that the documentation shows works, and what it says of the code is so.
+"""Checks that the commands in the documentation work and that its statements about the code are accurate.
 
-``CAVEAU_UPDATE_DOCS=1 pytest tests/docs`` rewrites the parts of pages that are generated.
+``CAVEAU_UPDATE_DOCS=1 pytest tests/docs`` rewrites the generated sections.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ ROOT = Path(caveau.__file__).parent
 PAGES = sorted((ROOT / "docs").glob("*.md"))
 DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
-BUILDS = ("vault-plugins",)  # pages that compile programs, which takes minutes
+BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
 TEXTS = [ROOT / "README.md", ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PAGES]
 
 
@@ -39,37 +39,41 @@ TEXTS = [ROOT / "README.md", ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PA
     ids=lambda page: page.stem,
 )
 def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
-    text = re.sub(r"<!-- include: (.+) -->", lambda found: (ROOT / found[1]).read_text(), page.read_text())
+    text = re.sub(r"<!-- include: (.+) -->", lambda match: (ROOT / match[1]).read_text(), page.read_text())
     functions = Path(__file__).with_name(f"{page.stem}.sh")
     if functions.exists():
-        others = re.sub(
-            r"^\. (.+)$", lambda found: functions.with_name(found[1]).read_text(), functions.read_text(), flags=re.M
+        script = re.sub(
+            r"^\. (.+)$", lambda match: functions.with_name(match[1]).read_text(), functions.read_text(), flags=re.M
         )
-        text = f"<!-- run: {others} -->\n{text}"
+        text = f"<!-- run: {script} -->\n{text}"
     require_for_script(text)
     ports = {port: free_port() for port in dict.fromkeys(re.findall(r"\.[01]:(82\d\d|8500|4646)", text))}
-    places = {f"{host}:{p}": f"127.0.0.1:{here}" for p, here in ports.items() for host in ("127.0.0.1", "0.0.0.0")}
-    places |= {f"localhost:{port}": f"localhost:{here}" for port, here in ports.items()}
-    places |= {"/etc/caveau": f"{tmp_path}/etc", "/var/lib/caveau": f"{tmp_path}/lib"}
+    replacements = {
+        f"{host}:{p}": f"127.0.0.1:{local_port}" for p, local_port in ports.items() for host in ("127.0.0.1", "0.0.0.0")
+    }
+    replacements |= {f"localhost:{port}": f"localhost:{local_port}" for port, local_port in ports.items()}
+    replacements |= {"/etc/caveau": f"{tmp_path}/etc", "/var/lib/caveau": f"{tmp_path}/lib"}
     if DATABASE in text:
-        there = request.getfixturevalue("postgresql").url("").removeprefix("postgres://").removesuffix("/")
-        places |= {DATABASE: there, DATABASE.partition("@")[2]: there.partition("@")[2]}
+        database_address = request.getfixturevalue("postgresql").url("").removeprefix("postgres://").removesuffix("/")
+        replacements |= {DATABASE: database_address, DATABASE.partition("@")[2]: database_address.partition("@")[2]}
     if RABBITMQ in text:
         node = request.getfixturevalue("rabbitmq")
         node.admin("caveau", "first")
-        places[RABBITMQ] = node.uri
-    for folder in ("etc", "lib"):
-        (tmp_path / folder).mkdir()
-    with Shell(tmp_path, places) as shell:
+        replacements[RABBITMQ] = node.uri
+    for directory in ("etc", "lib"):
+        (tmp_path / directory).mkdir()
+    with Shell(tmp_path, replacements) as shell:
         problems = run(text, shell)
     if problems:
         pytest.fail("\n\n".join(problems), pytrace=False)
 
 
 def anchors(page: Path) -> set[str]:
-    """What a link to a heading of a page can end with: ``#its-text``."""
+    """Return the link anchors of a page's headings, without the ``#``."""
     text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.S | re.M)
-    return {re.sub(r"[^\w -]", "", each.lower()).replace(" ", "-") for each in re.findall(r"^#+ (.+)$", text, re.M)}
+    return {
+        re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in re.findall(r"^#+ (.+)$", text, re.M)
+    }
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=lambda text: text.stem)
@@ -104,7 +108,7 @@ ALSO_NAMES_OF_ELSE = {"role", "local", "description", "options", "path"}
 
 @cache
 def names_acted_on() -> set[str]:
-    """Every name that the server's code uses, but where it only reads or shows its configuration."""
+    """Return every name that the server's code uses, excluding code that only parses or displays the configuration."""
     used: set[str] = set()
     for file in (*(ROOT / "server").rglob("*.py"), *(ROOT / "framework").rglob("*.py")):
         declares = file.parent.name == "config" and file.name in ("model.py", "listener.py")
@@ -130,11 +134,11 @@ def test_settings_that_nothing_acts_on_are_marked(block):
             assert (UNUSED in text) == (name not in acted), f"{name}: {text}"
 
 
-# Parts that are generated
+# Generated sections
 
 
 def generated(page: Path, name: str, content: str) -> None:
-    """Check, or rewrite where asked to, the part of a page between its two markers."""
+    """Check a generated section of a page, or rewrite it if CAVEAU_UPDATE_DOCS is set."""
     text = page.read_text()
     begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->"
     before, rest = text.split(begin)
@@ -146,6 +150,7 @@ def generated(page: Path, name: str, content: str) -> None:
 
 
 def cell(pattern: str) -> str:
+    """Format a regular expression as a Markdown table cell."""
     return "any" if pattern == ".*" else "`" + pattern.replace("|", "\\|") + "`"
 
 
@@ -157,7 +162,7 @@ def test_the_tables_of_settings_are_in_step(block):
 @pytest.mark.parametrize(("table", "name"), [(VAULT, "differences from Vault"), (INTENDED, "intended differences")])
 def test_the_table_of_intended_differences_is_in_step(table, name):
     head = "| requests | what differs | why |\n|---|---|---|\n"
-    lines = (f"| {cell(each.request)} | {cell(each.aspect)} | {each.reason} |\n" for each in table)
+    lines = (f"| {cell(row.request)} | {cell(row.aspect)} | {row.reason} |\n" for row in table)
     generated(ROOT / "docs" / "compatibility.md", name, head + "".join(lines))
 
 

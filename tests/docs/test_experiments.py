@@ -1,4 +1,4 @@
-"""The experiments in the manual have the results that it promises."""
+"""The experiments in the documentation produce the documented results."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ def test_the_page_has_every_statement_and_every_figure():
 
 
 def test_the_election_happens_as_the_page_about_raft_shows_it():
-    """Its nodes and times may be others."""
+    """Node names and times may differ from those on the page."""
     blocks = re.findall(r"^```.*?\n(.*?)^```$", (ROOT / "docs" / "raft.md").read_text(), re.S | re.M)
-    text, _, shown = blocks[:3]
-    found = "\n\n".join(story(simulated(read(text), 1)))
+    text, _, documented = blocks[:3]
+    actual = "\n\n".join(story(simulated(read(text), 1)))
 
-    def events(told: str) -> list[str]:
-        return re.findall(r" s  (?:n\d )?(\w+)", told)
+    def events(timeline: str) -> list[str]:
+        return re.findall(r" s  (?:n\d )?(\w+)", timeline)
 
-    assert events(shown) == events(found) == ["kill", "asks", "votes", "leads"]
+    assert events(documented) == events(actual) == ["kill", "asks", "votes", "leads"]

@@ -1,4 +1,4 @@
-"""The manifests in the documentation are valid: by Kubernetes' schemas, or by the fields of custom resources."""
+"""Validates the documentation's manifests against the Kubernetes schemas or the fields of custom resources."""
 
 from __future__ import annotations
 
@@ -18,23 +18,24 @@ OBJECTS_OF_CSI = [{"objectName!": "string", "secretPath!": "string", "secretKey"
 
 
 def blocks(language: str, page: Path) -> list[str]:
+    """Return the contents of the page's fenced code blocks in this language."""
     return re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.S | re.M)
 
 
 def manifests(page: Path) -> list[dict[str, Any]]:
     texts = [text for text in blocks("yaml", page) if text.startswith("apiVersion:")]
-    return [each for text in texts for each in yaml.safe_load_all(text)]
+    return [manifest for text in texts for manifest in yaml.safe_load_all(text)]
 
 
 def schema(fields: Any) -> dict[str, Any]:
-    """A JSON schema from the short form in custom_resources.yaml."""
+    """Build a JSON schema from the short form in custom_resources.yaml."""
     if isinstance(fields, list):
         return {"type": "array", "items": schema(fields[0])}
     if fields == "map":
         return {"type": "object", "additionalProperties": {"type": "string"}}
     if isinstance(fields, str):
-        known = ("string", "boolean", "integer")
-        return {"type": fields} if fields in known else {"enum": fields.split("|")}
+        scalar_types = ("string", "boolean", "integer")
+        return {"type": fields} if fields in scalar_types else {"enum": fields.split("|")}
     return {
         "type": "object",
         "additionalProperties": False,
@@ -44,29 +45,30 @@ def schema(fields: Any) -> dict[str, Any]:
 
 
 def wrong(value: Any, fields: Any) -> list[str]:
-    found = jsonschema_rs.validator_for(schema(fields)).iter_errors(value)
-    return [f"{'.'.join(map(str, error.instance_path))}: {error.message}" for error in found]
+    """Validate ``value`` against the short-form schema ``fields`` and return the errors."""
+    errors = jsonschema_rs.validator_for(schema(fields)).iter_errors(value)
+    return [f"{'.'.join(map(str, error.instance_path))}: {error.message}" for error in errors]
 
 
 @pytest.mark.parametrize("page", [page for page in PAGES if manifests(page)], ids=lambda page: page.stem)
 def test_manifests_are_valid(page):
-    for each in manifests(page):
-        fields = CUSTOM.get(f"{each['apiVersion']} {each['kind']}")
+    for manifest in manifests(page):
+        fields = CUSTOM.get(f"{manifest['apiVersion']} {manifest['kind']}")
         if fields is None:
-            assert problems(each, versions()[-1]) == []
-        elif each["kind"] == "ksops":
-            assert wrong({"files": each["files"]}, fields) == []
+            assert problems(manifest, versions()[-1]) == []
+        elif manifest["kind"] == "ksops":
+            assert wrong({"files": manifest["files"]}, fields) == []
         else:
-            assert set(each) == {"apiVersion", "kind", "metadata", "spec"}
-            assert wrong(each["spec"], fields) == []
+            assert set(manifest) == {"apiVersion", "kind", "metadata", "spec"}
+            assert wrong(manifest["spec"], fields) == []
 
 
 def test_every_client_in_kubernetes_has_a_manifest():
     page = next(page for page in PAGES if page.stem == "kubernetes")
-    kinds = {each["kind"] for each in manifests(page)}
+    kinds = {manifest["kind"] for manifest in manifests(page)}
     assert kinds >= {"Deployment", "VaultStaticSecret", "SecretProviderClass", "ExternalSecret", "Issuer"}
-    (provided,) = [each for each in manifests(page) if each["kind"] == "SecretProviderClass"]
-    assert wrong(yaml.safe_load(provided["spec"]["parameters"]["objects"]), OBJECTS_OF_CSI) == []
+    (provider_class,) = [manifest for manifest in manifests(page) if manifest["kind"] == "SecretProviderClass"]
+    assert wrong(yaml.safe_load(provider_class["spec"]["parameters"]["objects"]), OBJECTS_OF_CSI) == []
 
 
 def test_a_manifest_with_a_mistake_is_found():
@@ -90,5 +92,5 @@ def test_resources_of_terraform_have_their_arguments():
     resources = re.findall(r'^resource "(\w+)" "\w+" \{\n(.*?)^\}$', text, re.S | re.M)
     assert {name for name, _ in resources} == set(ARGUMENTS)
     for name, body in resources:
-        given, (required, more) = set(re.findall(r"^  (\w+) +=", body, re.M)), ARGUMENTS[name]
-        assert required <= given <= required | more
+        arguments, (required, optional) = set(re.findall(r"^  (\w+) +=", body, re.M)), ARGUMENTS[name]
+        assert required <= arguments <= required | optional

@@ -1,4 +1,4 @@
-"""The promises in SECURITY.md, and the advisories in docs/advisories.md, name the tests that show them."""
+"""The guarantees in SECURITY.md and the advisories in docs/advisories.md name the tests that verify them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The chart as Helm renders it, and Kubernetes' schemas for the result."""
+"""Helpers that render the Helm chart and inspect the resulting objects."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ Objects = dict[str, dict[str, Any]]
 
 
 class HelmError(Exception):
-    """Helm refuses the values."""
+    """A Helm command failed, usually because it rejected the values."""
 
 
 def helm(*arguments: str, values: dict[str, Any]) -> str:
-    """What a command of Helm prints for the chart. Raises HelmError."""
-    program = shutil.which("helm")
-    if program is None:
+    """Run a Helm command on the chart and return its output. Raises HelmError if it fails."""
+    binary = shutil.which("helm")
+    if binary is None:
         pytest.skip("helm is not installed (kubernetes-helm, from conda-forge)")
-    done = subprocess.run(
-        [program, *arguments, str(CHART), "--values=-"], input=json.dumps(values), capture_output=True, text=True,
+    result = subprocess.run(
+        [binary, *arguments, str(CHART), "--values=-"], input=json.dumps(values), capture_output=True, text=True,
         check=False,
     )  # fmt: skip
-    if done.returncode:
-        raise HelmError(done.stdout + done.stderr)
-    return done.stdout
+    if result.returncode:
+        raise HelmError(result.stdout + result.stderr)
+    return result.stdout
 
 
 @cache
@@ -44,39 +44,41 @@ def _objects(values: str, name: str, upgrade: bool) -> str:
 
 
 def lint(values: dict[str, Any]) -> list[str]:
-    """What Helm complains about, but for the missing icon."""
+    """Return the messages of ``helm lint``, except the one about the missing icon."""
     lines = helm("lint", "--strict", values=values).splitlines()
     return [line for line in lines if line.startswith("[") and "icon is recommended" not in line]
 
 
 def render(values: dict[str, Any], name: str = "caveau", *, upgrade: bool = False) -> Objects:
-    """The chart's objects by kind and name."""
-    objects = [each for each in yaml.safe_load_all(_objects(json.dumps(values), name, upgrade)) if each]
-    found = {f"{each['kind']}/{each['metadata']['name']}": each for each in objects}
-    assert len(found) == len(objects), "two objects have one name"
-    return found
+    """Render the chart and return its objects, keyed by ``KIND/NAME``."""
+    objects = [manifest for manifest in yaml.safe_load_all(_objects(json.dumps(values), name, upgrade)) if manifest]
+    by_name = {f"{manifest['kind']}/{manifest['metadata']['name']}": manifest for manifest in objects}
+    assert len(by_name) == len(objects), "two objects have one name"
+    return by_name
 
 
 def notes(values: dict[str, Any], name: str = "caveau") -> str:
+    """Return the notes that Helm prints after installing the chart."""
     release = helm("install", name, "--namespace=secrets", "--dry-run=client", "--output=json", values=values)
-    found: str = json.loads(release)["info"]["notes"]
-    return found
+    text: str = json.loads(release)["info"]["notes"]
+    return text
 
 
 def pod(objects: Objects, name: str = "caveau") -> tuple[dict[str, Any], dict[str, Any]]:
-    """The specification of the server's pods, and of its container."""
+    """Return the server's pod spec and its container."""
     spec = objects[f"StatefulSet/{name}"]["spec"]["template"]["spec"]
     return spec, spec["containers"][0]
 
 
 def environment(container: dict[str, Any]) -> dict[str, Any]:
-    found = {each["name"]: each.get("value") for each in container["env"]}
-    assert len(found) == len(container["env"]), "a variable is set twice, which the API server refuses"
-    return found
+    """Return a container's environment variables by name, asserting that none is set twice."""
+    variables = {variable["name"]: variable.get("value") for variable in container["env"]}
+    assert len(variables) == len(container["env"]), "a variable is set twice, which the API server refuses"
+    return variables
 
 
-def config(text: str, folder: Path) -> ServerConfig:
-    """A server's configuration. Raises ConfigError like a server that starts."""
-    file = folder / "caveau.hcl"
+def config(text: str, directory: Path) -> ServerConfig:
+    """Parse and validate a server configuration. Raises ConfigError if a server would not start with it."""
+    file = directory / "caveau.hcl"
     file.write_text(text)
     return check(load([str(file)], {}))

@@ -1,6 +1,6 @@
-"""The chart, rendered by Helm's own engine: valid for Kubernetes, and in agreement with the image and the server.
+"""Checks that the chart, as Helm renders it, is valid for Kubernetes and consistent with the image and the server.
 
-Nothing is started in a cluster here.
+These tests do not use a cluster.
 """
 
 from __future__ import annotations
@@ -57,10 +57,13 @@ def test_helm_finds_nothing_to_complain_about(values):
 @every_values
 def test_the_newest_versions_of_kubernetes_accept_the_objects(values):
     assert len(versions()) == 3
-    found = {
-        problem for version in versions() for each in render(values).values() for problem in problems(each, version)
+    errors = {
+        problem
+        for version in versions()
+        for manifest in render(values).values()
+        for problem in problems(manifest, version)
     }
-    assert found == set()
+    assert errors == set()
 
 
 def test_the_schemas_refuse_what_kubernetes_does_not_know():
@@ -109,16 +112,17 @@ def test_the_nodes_of_the_chart_find_each_other(tmp_path):
     assert (target.auto_join, target.auto_join_port, target.auto_join_scheme) == (internal, PORT, "https")
     assert (target.leader_tls_servername, target.leader_ca_cert) == ("caveau.secrets.svc", certificate)
     assert objects[f"Service/{workload['serviceName']}"]["spec"]["publishNotReadyAddresses"] is True
-    variables = {each["name"]: each for each in pod(objects)[1]["env"]}
+    variables = {variable["name"]: variable for variable in pod(objects)[1]["env"]}
     for name in ("VAULT_RAFT_NODE_ID", "VAULT_K8S_POD_NAME"):
         assert variables[name]["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
     assert variables["VAULT_CLUSTER_ADDR"]["value"] == f"https://$(VAULT_K8S_POD_NAME).{internal}:{PORT + 1}"
     assert list(variables).index("VAULT_K8S_POD_NAME") < list(variables).index("VAULT_CLUSTER_ADDR")
-    assert workload["podManagementPolicy"] == "Parallel"  # after a failure of all, none could wait for another
+    # After a full outage, no pod could become ready alone to let the next one start.
+    assert workload["podManagementPolicy"] == "Parallel"
 
 
 def test_an_upgrade_changes_nothing_that_kubernetes_does_not_let_it_change():
-    """These fields of a StatefulSet are fixed when it is created: the first version of the chart had the same."""
+    """These StatefulSet fields are immutable, so they must match the first version of the chart."""
     workload = render(TLS)["StatefulSet/caveau"]["spec"]
     assert workload["serviceName"] == "caveau-internal"
     assert workload["selector"]["matchLabels"] == {
@@ -139,17 +143,17 @@ def test_one_node_of_three_may_be_taken_away_at_a_time():
     assert workload["replicas"] == 3
     assert budget["maxUnavailable"] == 1
     assert budget["selector"] == spread["labelSelector"] == workload["selector"]
-    assert "PodDisruptionBudget/caveau" not in render(TLS)  # it would keep a machine from being emptied
+    assert "PodDisruptionBudget/caveau" not in render(TLS)  # It would prevent draining the Kubernetes node.
 
 
 def rights(objects: Objects) -> list[Any]:
-    """What the server's service account may do."""
-    found = []
-    for each in objects.values():
-        if each["kind"] in ("RoleBinding", "ClusterRoleBinding"):
-            role = objects.get(f"{each['roleRef']['kind']}/{each['roleRef']['name']}")
-            found += role["rules"] if role else [each["roleRef"]["name"]]
-    return found
+    """Return the RBAC rules of the chart's role bindings, or the role's name if the chart does not define the role."""
+    rules = []
+    for manifest in objects.values():
+        if manifest["kind"] in ("RoleBinding", "ClusterRoleBinding"):
+            role = objects.get(f"{manifest['roleRef']['kind']}/{manifest['roleRef']['name']}")
+            rules += role["rules"] if role else [manifest["roleRef"]["name"]]
+    return rules
 
 
 @every_values
@@ -161,14 +165,14 @@ def test_the_pod_has_few_rights(values):
     assert spec["updateStrategy"] == {"type": "OnDelete"}  # a new pod is sealed
     assert settings["securityContext"]["runAsNonRoot"] is True
     assert (settings["securityContext"]["runAsUser"], settings["securityContext"]["fsGroup"]) == (user, user)
-    waits = int(container["lifecycle"]["preStop"]["exec"]["command"][1])
-    assert settings["terminationGracePeriodSeconds"] > waits + DRAIN_SECONDS
+    pre_stop_seconds = int(container["lifecycle"]["preStop"]["exec"]["command"][1])
+    assert settings["terminationGracePeriodSeconds"] > pre_stop_seconds + DRAIN_SECONDS
     security = container["securityContext"]
     assert security["readOnlyRootFilesystem"] is True
     assert security["allowPrivilegeEscalation"] is False
     assert security["capabilities"] == {"drop": ["ALL"]}
-    own = [f"caveau-{number}" for number in range(spec["replicas"])]
-    labels = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "patch"], "resourceNames": own}
+    pod_names = [f"caveau-{number}" for number in range(spec["replicas"])]
+    labels = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "patch"], "resourceNames": pod_names}
     assert sorted(rights(objects), key=str) == ["system:auth-delegator", labels]
 
 
@@ -211,7 +215,7 @@ def test_services_of_a_cluster_select_by_the_labels_that_the_server_sets(tmp_pat
 
 
 def test_a_single_node_has_the_labels_that_a_cluster_needs(tmp_path):
-    """Then the active node is found as soon as there are others, without a restart."""
+    """The active node can then be found as soon as nodes are added, without a restart."""
     assert config(render(TLS)["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path).registration is not None
 
 
@@ -223,8 +227,8 @@ def test_a_long_name_leaves_room_for_the_label_that_kubernetes_adds():
 
 def test_names_that_yaml_takes_for_other_values_stay_text():
     values = {"global": {"namespace": "2026"}, "injector": {"enabled": True}, "csi": {"enabled": True}}
-    for each in render(values, "on").values():
-        assert problems(each, versions()[-1]) == []
+    for manifest in render(values, "on").values():
+        assert problems(manifest, versions()[-1]) == []
 
 
 def test_two_injectors_of_one_name_have_webhooks_of_their_own():
@@ -271,16 +275,16 @@ def test_values_that_would_not_work_are_refused(values):
 
 def test_a_chart_that_opens_by_itself_starts_as_the_compose_file_does(tmp_path):
     objects = render(OPENS)
-    made = config(objects["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path)
+    rendered = config(objects["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path)
     composed = config((ROOT / "docker" / "caveau.hcl").read_text(), tmp_path)
-    assert made.seals[0].options["current_key"] == composed.seals[0].options["current_key"]
-    assert made.first_requests == composed.first_requests[:3]
+    assert rendered.seals[0].options["current_key"] == composed.seals[0].options["current_key"]
+    assert rendered.first_requests == composed.first_requests[:3]
     (secret,) = [volume for volume in pod(objects)[0]["volumes"] if volume["name"] == "seal"]
     assert secret["secret"]["secretName"] == "caveau-seal"
     several = render(OPENS | {"replicas": 3, "seal": {"secretName": "caveau-seal", "peer": True}})
-    made = config(several["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path)
-    assert [seal.type for seal in made.seals] == ["static", "peer"]
-    assert not made.first_requests
+    rendered = config(several["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path)
+    assert [seal.type for seal in rendered.seals] == ["static", "peer"]
+    assert not rendered.first_requests
 
 
 def test_the_chart_creates_the_secrets_that_nobody_names():
@@ -299,7 +303,7 @@ def test_the_chart_creates_the_secrets_that_nobody_names():
 
 
 @pytest.mark.parametrize(("values", "created"), [
-    (TLS, set()),  # as before: people unseal with key shares
+    (TLS, set()),  # As in earlier releases, operators unseal with key shares.
     (CLEAR, set()),
     (OPENS, set()),
     (TLS | {"seal": {"generate": True}}, {"caveau-keys"}),
@@ -311,7 +315,7 @@ def test_the_chart_creates_no_secret_in_place_of_yours(values, created):
 
 
 def test_an_upgrade_does_not_change_the_seal(tmp_path):
-    """Of data that was sealed with key shares: its owner has only removed the certificate from the values."""
+    """The data is sealed with Shamir key shares, and the operator has only removed the certificate from the values."""
     objects = render(NONE, upgrade=True)
     assert "Secret/caveau-tls" in objects
     assert "Secret/caveau-keys" not in objects
@@ -325,8 +329,8 @@ def test_probes_leave_a_sealed_pod_alone_and_send_it_no_requests():
     def status(probe: str) -> int:
         url = server.address + container[probe]["httpGet"]["path"]
         try:
-            with urllib.request.urlopen(url, timeout=20) as answer:
-                return answer.status
+            with urllib.request.urlopen(url, timeout=20) as response:
+                return response.status
         except urllib.error.HTTPError as error:
             return error.code
 
@@ -341,13 +345,13 @@ def test_probes_leave_a_sealed_pod_alone_and_send_it_no_requests():
 def call(address: str, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
     request = urllib.request.Request(f"{address}/v1/sys/{path}", json.dumps(body).encode(), {"X-Vault-Token": token},
                                      method="PUT")  # fmt: skip
-    with urllib.request.urlopen(request, timeout=20) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(request, timeout=20) as response:
+        return json.load(response)
 
 
 def initialize(address: str) -> tuple[str, str]:
-    made = call(address, "init", {"secret_shares": 1, "secret_threshold": 1})
-    return made["keys_base64"][0], made["root_token"]
+    response = call(address, "init", {"secret_shares": 1, "secret_threshold": 1})
+    return response["keys_base64"][0], response["root_token"]
 
 
 def test_the_chart_is_of_this_version():

@@ -1,6 +1,6 @@
-"""The chart's pods as processes on this machine: one node, then three, then five.
+"""Runs the chart's pods as local processes, scaling from one node to three and then five.
 
-They get the files, variables and arguments that Kubernetes would give them.
+They get the files, environment variables and arguments that Kubernetes would give them.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from .rendered import Objects, pod, render
 
 pytestmark = pytest.mark.slow
 
-# The program of the image, which finds the files of its pod's service account elsewhere
+# The image's entry point, patched to read the pod's service account files from another directory.
 PROGRAM = """
 import sys
 from pathlib import Path
@@ -40,7 +40,7 @@ sys.exit(main(sys.argv[1:]))
 
 
 class Cluster:
-    """The nodes of one release. ``api``: the API server that their pods are known to."""
+    """The nodes of one Helm release. ``api`` is the Kubernetes API server that holds their pods."""
 
     def __init__(self, folder: Path, api: Api, stack: contextlib.ExitStack) -> None:
         self.folder, self.api, self.stack = folder, api, stack
@@ -51,11 +51,11 @@ class Cluster:
         self.secrets: dict[str, dict[str, bytes]] = {}
 
     def install(self, objects: Objects) -> None:
-        """Start the pods that do not run yet."""
-        for each in objects.values():
-            if each["kind"] == "Secret" and each["metadata"]["name"] not in self.secrets:
-                data = {name: base64.b64decode(value) for name, value in each["data"].items()}
-                self.secrets[each["metadata"]["name"]] = data
+        """Start the pods that are not running yet, and wait until all of them respond."""
+        for manifest in objects.values():
+            if manifest["kind"] == "Secret" and manifest["metadata"]["name"] not in self.secrets:
+                data = {name: base64.b64decode(value) for name, value in manifest["data"].items()}
+                self.secrets[manifest["metadata"]["name"]] = data
         if not self.ports:
             self.tls.load_verify_locations(cadata=self.secrets["caveau-tls"]["ca.crt"].decode())
         for number in range(len(self.ports), objects["StatefulSet/caveau"]["spec"]["replicas"]):
@@ -65,32 +65,33 @@ class Cluster:
             self.until(lambda port=port: self.ask(port, "GET", "sys/seal-status")[0] == 200)
 
     def start(self, objects: Objects, number: int) -> None:
+        """Start one pod as a process, with its volumes, addresses and service account mapped to local ones."""
         name, home, port = f"caveau-{number}", self.folder / str(number), self.ports[number]
         spec, container = pod(objects)
-        places = {}  # of this machine, by those in the pod
+        local_paths = {}  # Local paths, by mount path in the pod.
         for mount in container["volumeMounts"]:
-            places[mount["mountPath"]] = path = home / mount["name"]
+            local_paths[mount["mountPath"]] = path = home / mount["name"]
             path.mkdir(parents=True)
-            (volume,) = [each for each in spec["volumes"] if each["name"] == mount["name"]] or [{}]
+            (volume,) = [candidate for candidate in spec["volumes"] if candidate["name"] == mount["name"]] or [{}]
             for file, content in self.secrets.get(volume.get("secret", {}).get("secretName"), {}).items():
                 (path / file).write_bytes(content)
 
-        def here(text: str) -> str:
+        def localize(text: str) -> str:
             text = text.replace(
                 '.secrets.svc"\n    auto_join_scheme', f'"\n    auto_join_port = {self.ports[0]}\n    auto_join_scheme'
             )
             text = text.replace('"caveau-internal"', '"127.0.0.1"').replace("0.0.0.0:8200", f"127.0.0.1:{port}")
             text = text.replace(f"{name}.caveau-internal.secrets.svc:8201", f"127.0.0.1:{port + 1}")
-            longest_first = "|".join(sorted(places, key=len, reverse=True))
-            return re.sub(rf"(?<![\w-])({longest_first})(?![\w-])", lambda found: str(places[found[1]]), text)
+            longest_first = "|".join(sorted(local_paths, key=len, reverse=True))
+            return re.sub(rf"(?<![\w-])({longest_first})(?![\w-])", lambda match: str(local_paths[match[1]]), text)
 
-        (home / "config" / "caveau.hcl").write_text(here(objects["ConfigMap/caveau"]["data"]["caveau.hcl"]))
+        (home / "config" / "caveau.hcl").write_text(localize(objects["ConfigMap/caveau"]["data"]["caveau.hcl"]))
         fields = {"metadata.name": name, "metadata.namespace": "secrets", "status.podIP": "127.0.0.1",
                   "status.hostIP": "127.0.0.1"}  # fmt: skip
         variables: dict[str, str] = {}
-        for each in container["env"]:
-            value = each.get("value") or fields[each["valueFrom"]["fieldRef"]["fieldPath"]]
-            variables[each["name"]] = here(re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], value))
+        for variable in container["env"]:
+            value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
+            variables[variable["name"]] = localize(re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], value))
         account = home / "account"
         account.mkdir()
         (account / "ca.crt").write_text(self.api.ca)
@@ -100,7 +101,7 @@ class Cluster:
         self.api.pods[f"secrets/{name}"] = {}
         with (home / "log").open("wb") as log:
             process = subprocess.Popen(
-                [sys.executable, "-c", PROGRAM, str(account), *map(here, container["args"])],
+                [sys.executable, "-c", PROGRAM, str(account), *map(localize, container["args"])],
                 env=clean_environment(home) | variables, cwd=home, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
             )  # fmt: skip
         self.processes.append(process)
@@ -108,19 +109,20 @@ class Cluster:
         self.stack.callback(process.kill)
 
     def ask(self, port: int, method: str, path: str, body: Any = None, token: str = "") -> tuple[int, Any]:
-        """Status and body of an answer. 0: there was none."""
+        """Send a request and return the response's status and body. The status is 0 if there was no response."""
         if port not in self.connections:
             self.connections[port] = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=self.tls)
         connection = self.connections[port]
         try:
             connection.request(method, f"/v1/{path}", json.dumps(body), {"X-Vault-Token": token})
-            with connection.getresponse() as answer:
-                return answer.status, json.loads(answer.read() or b"{}")
+            with connection.getresponse() as response:
+                return response.status, json.loads(response.read() or b"{}")
         except (OSError, http.client.HTTPException):
             connection.close()
             return 0, {}
 
     def until(self, condition: Callable[[], object]) -> None:
+        """Wait for ``condition``, failing with the nodes' logs on timeout or if a node exits."""
         deadline = time.monotonic() + 180
         while not condition():
             if time.monotonic() > deadline or any(process.poll() is not None for process in self.processes):
@@ -128,23 +130,23 @@ class Cluster:
             time.sleep(0.2)
 
     def labels(self, name: str) -> list[str]:
-        """The values of a label, of the pods in order."""
+        """Return the value of a label for each pod, in order."""
         return [self.api.pods[f"secrets/caveau-{number}"].get(name, "") for number in range(len(self.ports))]
 
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[Api]:
-    with kubernetes_api() as made:
-        yield made
+    with kubernetes_api() as api_server:
+        yield api_server
 
 
 @pytest.fixture
 def cluster(api, tmp_path) -> Iterator[Cluster]:
     api.pods.clear()
     with contextlib.ExitStack() as stack:
-        made = Cluster(tmp_path, api, stack)
-        yield made
-        for connection in made.connections.values():
+        nodes = Cluster(tmp_path, api, stack)
+        yield nodes
+        for connection in nodes.connections.values():
             connection.close()
 
 
@@ -152,18 +154,18 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     cluster.install(render({}))
     (port,) = cluster.ports
     password = cluster.secrets["caveau-keys"]["admin.password"].decode()
-    answers: list[tuple[int, Any]] = []
+    responses: list[tuple[int, Any]] = []
 
     def logged_in() -> bool:
-        answers.append(cluster.ask(port, "PUT", "auth/userpass/login/admin", {"password": password}))
-        return answers[-1][0] == 200
+        responses.append(cluster.ask(port, "PUT", "auth/userpass/login/admin", {"password": password}))
+        return responses[-1][0] == 200
 
     cluster.until(logged_in)
-    token = answers[-1][1]["auth"]["client_token"]
+    token = responses[-1][1]["auth"]["client_token"]
     assert cluster.ask(port, "POST", "sys/mounts/kv", {"type": "kv"}, token)[0] == 204
     assert cluster.ask(port, "POST", "kv/a", {"x": "y"}, token)[0] == 204
-    soon = {"server_stabilization_time": "1s"}
-    assert cluster.ask(port, "POST", "sys/storage/raft/autopilot/configuration", soon, token)[0] == 204
+    autopilot_config = {"server_stabilization_time": "1s"}
+    assert cluster.ask(port, "POST", "sys/storage/raft/autopilot/configuration", autopilot_config, token)[0] == 204
 
     for replicas in (3, 5):
         cluster.install(render({"replicas": replicas}))
@@ -171,12 +173,12 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
             cluster.until(lambda port=port: cluster.ask(port, "GET", "kv/a", token=token)[0] == 200)
             assert cluster.ask(port, "GET", "kv/a", token=token)[1]["data"] == {"x": "y"}
 
-    def right_labels() -> bool:  # the first pod still has its old configuration
-        leads = [cluster.ask(port, "GET", "sys/leader")[1].get("is_self") for port in cluster.ports[1:]]
-        active = ["true" if each else "false" for each in leads]
+    def labels_are_correct() -> bool:  # the first pod still has its old configuration
+        is_leader = [cluster.ask(port, "GET", "sys/leader")[1].get("is_self") for port in cluster.ports[1:]]
+        active = ["true" if leader else "false" for leader in is_leader]
         return cluster.labels("vault-sealed")[1:] == ["false"] * 4 and cluster.labels("vault-active")[1:] == active
 
-    cluster.until(right_labels)
+    cluster.until(labels_are_correct)
 
     def voters() -> int:
         listed = cluster.ask(cluster.ports[0], "GET", "sys/storage/raft/configuration", token=token)[1]
@@ -185,11 +187,13 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     cluster.until(lambda: voters() == 5)
     if "true" not in cluster.labels("vault-active"):
         assert cluster.ask(cluster.ports[0], "PUT", "sys/step-down", token=token)[0] == 204
-    cluster.until(lambda: "true" in cluster.labels("vault-active") and right_labels())
-    ending = cluster.labels("vault-active").index("true")
-    cluster.processes[ending].terminate()
+    cluster.until(lambda: "true" in cluster.labels("vault-active") and labels_are_correct())
+    terminating = cluster.labels("vault-active").index("true")
+    cluster.processes[terminating].terminate()
     cluster.until(
-        lambda: "true" in cluster.labels("vault-active")[:ending] + cluster.labels("vault-active")[ending + 1 :]
+        lambda: (
+            "true" in cluster.labels("vault-active")[:terminating] + cluster.labels("vault-active")[terminating + 1 :]
+        )
     )
-    # Until Kubernetes has changed the service of the active node, requests still come here.
-    assert cluster.ask(cluster.ports[ending], "POST", "kv/a", {"x": "z"}, token)[0] == 204
+    # Requests still arrive here until Kubernetes has updated the active node's Service.
+    assert cluster.ask(cluster.ports[terminating], "POST", "kv/a", {"x": "z"}, token)[0] == 204

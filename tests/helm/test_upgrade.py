@@ -1,4 +1,4 @@
-"""``helm upgrade`` against a real API server, because only there can the chart look up what is installed."""
+"""Tests ``helm upgrade`` against a real API server, which the chart needs to look up the installed objects."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ def test_an_upgrade_neither_opens_nor_closes_key_share_operations(tmp_path):
             "HOME": str(tmp_path), "PATH": os.environ["PATH"],
         }  # fmt: skip
 
-        def after(command, *values):
+        def setting_after(command, *values):
             argv = ["helm", command, "caveau", CHART, "--namespace=test", "--set=tls.secretName=own", *values]
             subprocess.run(argv, env=environment, check=True, timeout=120)
             text = cluster("GET", "/api/v1/namespaces/test/configmaps/caveau")["data"]["caveau.hcl"]
             return config(text, tmp_path).enable_unauthenticated_access
 
-        assert after("install") == ()
-        assert after("upgrade", "--set=unauthenticatedAccess={generate-root}") == ("generate-root",)
-        assert after("upgrade") == ()
+        assert setting_after("install") == ()
+        assert setting_after("upgrade", "--set=unauthenticatedAccess={generate-root}") == ("generate-root",)
+        assert setting_after("upgrade") == ()
         # Like the configuration of an older release, this one lacks the chart's own setting.
-        assert after("upgrade", '--set=extraConfig=enable_unauthenticated_access = ["rekey"]') == ("rekey",)
-        assert after("upgrade") is None
+        assert setting_after("upgrade", '--set=extraConfig=enable_unauthenticated_access = ["rekey"]') == ("rekey",)
+        assert setting_after("upgrade") is None

@@ -1,4 +1,4 @@
-"""Values for the official Vault chart install Caveau: each means here what it means there."""
+"""Values files for the official Vault chart install Caveau, and each value keeps its meaning."""
 
 from __future__ import annotations
 
@@ -160,9 +160,9 @@ def given(text: str) -> dict[str, Any]:
 @pytest.mark.parametrize("text", FILES.values(), ids=FILES)
 def test_a_file_for_vault_renders_what_kubernetes_accepts(text):
     objects = render(given(text), "vault")
-    checked = [each for each in objects.values() if each["apiVersion"] not in OWN_KINDS]
-    assert {problem for version in versions() for each in checked for problem in problems(each, version)} == set()
-    assert {each["metadata"].get("namespace", "") for each in checked} <= {"", "secrets", "vault"}
+    checked = [item for item in objects.values() if item["apiVersion"] not in OWN_KINDS]
+    assert {problem for version in versions() for item in checked for problem in problems(item, version)} == set()
+    assert {item["metadata"].get("namespace", "") for item in checked} <= {"", "secrets", "vault"}
     assert lint(given(text)) == []
 
 
@@ -179,12 +179,12 @@ def test_a_cluster_keeps_its_names_configuration_and_volumes(tmp_path):
     spec, container = pod(objects, "vault")
     assert container["image"].startswith("caveau:")  # the file's image would be Vault itself
     assert "sed " in container["args"][0]
-    mounts = {each["mountPath"]: each["name"] for each in container["volumeMounts"]}
+    mounts = {item["mountPath"]: item["name"] for item in container["volumeMounts"]}
     assert mounts["/vault/data"] == "data"
     assert mounts["/vault/audit"] == "audit"
     assert mounts["/vault/userconfig/vault-tls"] == "userconfig-vault-tls"
     assert mounts["/vault/scripts"] == "scripts"
-    claims = {each["metadata"]["name"]: each["spec"] for each in workload["volumeClaimTemplates"]}
+    claims = {item["metadata"]["name"]: item["spec"] for item in workload["volumeClaimTemplates"]}
     assert claims["data"]["storageClassName"] == "fast"
     assert [claims[name]["resources"]["requests"]["storage"] for name in ("data", "audit")] == ["20Gi", "5Gi"]
     variables = environment(container)
@@ -223,8 +223,8 @@ def test_a_configuration_may_be_yaml(tmp_path):
 
 def test_each_value_arrives_where_it_belongs():
     objects = render(given(EVERYTHING), "caveau")
-    assert {each["metadata"]["namespace"] for each in objects.values() if "Cluster" not in each["kind"]
-            and "Webhook" not in each["kind"]} == {"vault"}  # fmt: skip
+    assert {item["metadata"]["namespace"] for item in objects.values() if "Cluster" not in item["kind"]
+            and "Webhook" not in item["kind"]} == {"vault"}  # fmt: skip
     spec, _ = pod(objects)
     assert spec["imagePullSecrets"] == [{"name": "plain"}, {"name": "named"}]
     assert spec["securityContext"] == {"runAsUser": 100}
@@ -272,7 +272,7 @@ def test_with_a_server_elsewhere_only_the_injector_is_installed(values):
     objects = render(values)
     assert not any(name.startswith("StatefulSet/") for name in objects)
     reviewer = objects["ClusterRoleBinding/secrets-caveau-tokenreview"]["subjects"][0]["name"]
-    assert f"ServiceAccount/{reviewer}" in objects  # whose token that server needs
+    assert f"ServiceAccount/{reviewer}" in objects  # The external server needs this account's token.
     (container,) = objects["Deployment/caveau-agent-injector"]["spec"]["template"]["spec"]["containers"]
     assert environment(container)["AGENT_INJECT_VAULT_ADDR"] == "https://vault.example.net"
 
@@ -280,7 +280,7 @@ def test_with_a_server_elsewhere_only_the_injector_is_installed(values):
 def test_the_injector_uses_the_certificate_and_the_image_of_the_server():
     objects = render({"injector": {"enabled": True}})
     (container,) = objects["Deployment/caveau-agent-injector"]["spec"]["template"]["spec"]["containers"]
-    variables = {each["name"]: each for each in container["env"]}
+    variables = {item["name"]: item for item in container["env"]}
     assert variables["AGENT_INJECT_VAULT_ADDR"]["value"] == "https://caveau.secrets.svc:8200"
     secret = variables["AGENT_INJECT_VAULT_CACERT_BYTES"]["valueFrom"]["secretKeyRef"]
     assert secret["key"] in objects[f"Secret/{secret['name']}"]["data"]
@@ -308,7 +308,7 @@ def test_the_csi_provider_asks_through_an_agent_that_trusts_the_server(tmp_path)
 
 
 def test_places_in_a_configuration_are_filled_in_when_the_pod_starts(tmp_path):
-    """The command of the container, with a program in place of the server."""
+    """Run the container's command with a stub in place of the server."""
     values = given(STANDALONE)
     _, container = pod(render(values, "vault"), "vault-caveau")
     (tmp_path / "etc").mkdir()
@@ -318,8 +318,8 @@ def test_places_in_a_configuration_are_filled_in_when_the_pod_starts(tmp_path):
     (script,) = container["args"]
     script = script.replace("/etc/caveau/", f"{tmp_path}/etc/").replace("/tmp/caveau.hcl", f"{tmp_path}/made.hcl")
     variables = {"PATH": f"{tmp_path}:/usr/bin:/bin", "HOSTNAME": "vault-0", "POD_IP": "10.0.0.1"}
-    ran = subprocess.run([*container["command"], script], env=variables, capture_output=True, text=True, check=True)
-    assert ran.stdout.split() == ["server", f"-config={tmp_path}/made.hcl", "-log-level=debug"]
+    result = subprocess.run([*container["command"], script], env=variables, capture_output=True, text=True, check=True)
+    assert result.stdout.split() == ["server", f"-config={tmp_path}/made.hcl", "-log-level=debug"]
     assert (tmp_path / "made.hcl").read_text() == 'a = "http://vault-0:8200"\nb = "10.0.0.1"\nc = "API_ADDR"\n'
 
 
@@ -330,11 +330,11 @@ def test_a_store_that_caveau_does_not_have_is_refused_before_anything_is_install
 
 
 def test_values_without_effect_are_all_that_the_notes_name():
-    """The notes know the values by name; values.yaml is where they are explained."""
+    """The notes have a hard-coded list of values, which must match those documented in values.yaml."""
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
-    known = {name: dict.fromkeys(defaults[name]) | {"unknown": 1} for name in ("server", "global")}
+    expected = {name: dict.fromkeys(defaults[name]) | {"unknown": 1} for name in ("server", "global")}
     text = (CHART / "templates" / "_helpers.tpl").read_text()
-    for section, names in known.items():
+    for section, names in expected.items():
         listed = next(line for line in text.splitlines() if line.startswith(f"{{{{- ${section} := list "))
         assert set(listed.split('"')[1::2]) | {"unknown"} == set(names)
     assert "no effect: server.unknown\n" in notes({"server": {"unknown": 1}})

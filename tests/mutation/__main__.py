@@ -23,6 +23,7 @@ _COLUMNS = ("mutants", "killed", "survived", *survivors.CATEGORIES, "unexplained
 
 
 def _identity(mutant: Mutant) -> str:
+    """Return a hash that identifies a mutant and changes when its function's source does."""
     return hashlib.sha256(f"{mutant.path} {mutant.key} {mutant.source}".encode()).hexdigest()[:20]
 
 
@@ -56,6 +57,7 @@ def _test(name: str, mutants: list[Mutant], options: argparse.Namespace) -> None
 
 
 def _killed(name: str) -> set[str]:
+    """Return the identities of the target's mutants whose latest result is a kill."""
     lines = (_RESULTS / f"{name}.jsonl").read_text().splitlines()
     killers = {identity: killer for identity, killer, _ in map(json.loads, lines)}
     return {identity for identity, killer in killers.items() if killer}

@@ -34,6 +34,7 @@ _NOT_STARTED = -1
 
 
 def _limit(usual_seconds: float) -> float:
+    """Return the timeout for a test that takes ``usual_seconds`` without a mutant."""
     return _TIMEOUT_SECONDS + 3 * usual_seconds
 
 
@@ -122,6 +123,7 @@ class Runner:
         return True
 
     def _measure(self, tests: list[pytest.Item]) -> None:
+        """Run the tests without a mutant, recording the duration and the executed lines of each."""
         tracer = coverage.Coverage(data_file=None, config_file=False, include=list(self._paths.values()))
         tracer.set_option("run:core", "ctrace")  # the default of Python 3.14 cannot tell the tests apart
         with tracer.collect():
@@ -136,6 +138,9 @@ class Runner:
                 self._tests_by_line[path, line] = {tests[int(context)] for context in contexts if context}
 
     def _find_functions(self) -> None:
+        """Collect the live functions and caches of the mutated modules, and the thread pools that a child must
+        reset.
+        """
         for path in self._paths:
             importlib.import_module("caveau." + path.removesuffix(".py").replace("/", "."))
         gc.unfreeze()
@@ -177,6 +182,7 @@ class Runner:
                     yield trial
 
     def run_in_child(self, trial: _Trial) -> None:
+        """Activate the trial's mutant and run its tests in the forked process, which exits at the first failure."""
         self._in_child = True
         if trial.mutant:
             trial.mutant.activate(self._functions)

@@ -1,4 +1,4 @@
-"""The examples of docs/testing.md for other languages, as somebody would run them."""
+"""Runs the examples in docs/testing.md for languages other than Python, as a reader would."""
 
 from __future__ import annotations
 
@@ -18,12 +18,15 @@ PAGE = Path(caveau.__file__).parent / "docs" / "testing.md"
 
 NODE = ["node", "--test", "shop.test.mjs"]
 JAVA = ["java", "ShopTest.java"]
-GO = pytest.param(["go", "test", "shop_test.go"], marks=pytest.mark.long)  # compiling its own library takes a minute
+# Compiling Go's standard library takes a minute.
+GO = pytest.param(["go", "test", "shop_test.go"], marks=pytest.mark.long)
 
 
 @pytest.fixture
 def example(tmp_path):
-    """Runs an example of the page in a project with this password."""
+    """A function that runs an example from the page with the given seeded password, and returns its status and
+    output.
+    """
     for step in steps(PAGE.read_text()):
         if isinstance(step, File):
             (tmp_path / step.name).write_text(step.content)
@@ -38,11 +41,11 @@ def example(tmp_path):
             subprocess.run(["npm", "install", "--offline", "--save-dev", package], cwd=tmp_path, check=True)
             test = tmp_path / "shop.test.mjs"
             test.write_text(test.read_text().replace('password: "hunter2"', f'password: "{password}"'))
-        done = subprocess.run(
+        result = subprocess.run(
             command, cwd=tmp_path, env=os.environ | {"PATH": path + os.environ["PATH"]}, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, timeout=300,
         )  # fmt: skip
-        return done.returncode, done.stdout
+        return result.returncode, result.stdout
 
     return run
 
@@ -51,28 +54,30 @@ def example(tmp_path):
 @pytest.mark.parametrize("command", [NODE, JAVA, GO], ids=["node", "java", "go"])
 @pytest.mark.parametrize("password", ["hunter2", "another"])
 def test_an_example_passes_only_with_the_right_secret(example, command, password):
-    status, shown = example(command, password)
-    assert (status == 0) == (password == "hunter2"), shown
+    status, output = example(command, password)
+    assert (status == 0) == (password == "hunter2"), output
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", [JAVA, GO], ids=["java", "go"])
 def test_an_example_without_its_seed_ends_with_the_reason(example, command):
-    status, shown = example(command, "")
+    status, output = example(command, "")
     assert status
-    assert "seed.yaml: no such file" in shown
-    assert "The server did not start" in shown
+    assert "seed.yaml: no such file" in output
+    assert "The server did not start" in output
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", [NODE, JAVA, GO], ids=["node", "java", "go"])
 def test_an_example_without_the_program_names_it(example, command, monkeypatch):
-    folders = os.environ["PATH"].split(":")
-    monkeypatch.setenv("PATH", ":".join(each for each in folders if not Path(each, "caveau").exists()))
-    status, shown = example(command, "hunter2", path="")
+    directories = os.environ["PATH"].split(":")
+    monkeypatch.setenv(
+        "PATH", ":".join(directory for directory in directories if not Path(directory, "caveau").exists())
+    )
+    status, output = example(command, "hunter2", path="")
     assert status
-    assert "caveau" in shown
-    assert re.search("not in the PATH|Cannot run program|executable file not found", shown)
+    assert "caveau" in output
+    assert re.search("not in the PATH|Cannot run program|executable file not found", output)
 
 
 NODE_TEST = """
@@ -111,5 +116,5 @@ test("it is open again", () => read("sys/mounts"));
 @pytest.mark.slow
 def test_the_fixture_for_node(example, tmp_path):
     (tmp_path / "shop.test.mjs").write_text(NODE_TEST)
-    status, shown = example(NODE, "hunter2")
-    assert status == 0, shown
+    status, output = example(NODE, "hunter2")
+    assert status == 0, output

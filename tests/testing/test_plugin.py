@@ -1,4 +1,4 @@
-"""The fixture ``caveau`` as other projects use it: a real server, and nothing left of the test before."""
+"""Tests the ``caveau`` pytest fixture as other projects use it: a real server that is reset between tests."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ SECRET = {"password": "x"}
 
 @pytest.fixture
 def client(caveau):
-    made = caveau.client
-    yield made
-    made.adapter.close()
+    hvac_client = caveau.client
+    yield hvac_client
+    hvac_client.adapter.close()
 
 
 @pytest.mark.parametrize("run", range(2))
 def test_nothing_is_left_of_the_test_before(caveau, client, run):
-    """The second run finds none of what the first one has made."""
+    """The second run must see nothing that the first run created."""
     assert client.sys.list_mounted_secrets_engines()["data"].keys() == {"secret/", "cubbyhole/", "identity/", "sys/"}
     with pytest.raises(hvac.exceptions.InvalidPath):
         client.secrets.kv.v2.read_secret("app", raise_on_deleted_version=True)
@@ -42,11 +42,11 @@ def test_nothing_is_left_of_the_test_before(caveau, client, run):
 
 def test_a_reset_takes_milliseconds(caveau):
     caveau.reset()
-    began = time.perf_counter()
+    start = time.perf_counter()
     for _ in range(10):
         caveau.seed({"secret/app": SECRET})
         caveau.reset()
-    assert (time.perf_counter() - began) / 10 < 1  # about 0.01 on a machine that does nothing else
+    assert (time.perf_counter() - start) / 10 < 1  # About 0.01 seconds on an idle machine.
 
 
 @pytest.mark.parametrize("version", ["1", "2"])
@@ -74,12 +74,12 @@ def test_a_server_with_tls():
 
 
 def test_requests_wait_for_a_reset(caveau, client):
-    """A program under test may have a thread that renews its token."""
+    """The application under test may have a thread that renews its token."""
     with ThreadPoolExecutor() as threads:
-        done = threads.submit(lambda: [client.auth.token.create(ttl="1h") for _ in range(100)])
-        while not done.done():
+        future = threads.submit(lambda: [client.auth.token.create(ttl="1h") for _ in range(100)])
+        while not future.done():
             caveau.reset()
-        done.result()
+        future.result()
 
 
 def test_failures_on_demand(caveau, client):
@@ -114,11 +114,11 @@ def test_a_reset_cancels_what_key_holders_have_begun(caveau, client):
 
 
 def test_several_faults_at_once(caveau, client):
-    began = time.perf_counter()
+    start = time.perf_counter()
     with caveau.slow(0.2), caveau.failing(503, "secret/*"):
         with caveau.failing(500), pytest.raises(hvac.exceptions.InternalServerError):
             client.secrets.kv.v2.list_secrets("")
-        assert time.perf_counter() - began >= 0.199
+        assert time.perf_counter() - start >= 0.199
         client.sys.list_mounted_secrets_engines()
         with pytest.raises(hvac.exceptions.VaultDown):
             client.secrets.kv.v2.list_secrets("")
@@ -127,7 +127,7 @@ def test_several_faults_at_once(caveau, client):
 
 
 def test_only_the_first_requests_fail(caveau, client):
-    """Another failure that begins and ends in the meantime does not count them again."""
+    """Injecting and removing another failure in the meantime does not reset the count."""
     with caveau.failing(503, "secret/*", times=2):
         for _ in range(2):
             with caveau.failing(500, "sys/*"), pytest.raises(hvac.exceptions.VaultDown):
@@ -146,8 +146,8 @@ def test_what_was_asked(caveau, client):
 
 
 def test_time_passes(caveau, client):
-    """What ends in the meantime has ended when the call returns, and the next test has the old time."""
-    began = time.time()
+    """Tokens that expire during ``advance`` are gone when it returns, and a reset restores the clock."""
+    start = time.time()
     accessors = lambda: client.auth.token.list_accessors()["data"]["keys"]  # noqa: E731
     before = accessors()
     client.auth.token.create(ttl="1h")
@@ -157,9 +157,9 @@ def test_time_passes(caveau, client):
     assert accessors() == before
     with pytest.raises(RuntimeError, match="seconds is a number"):
         caveau.advance(-1)
-    assert client.sys.read_health_status(method="GET")["server_time_utc"] >= began + 3599
+    assert client.sys.read_health_status(method="GET")["server_time_utc"] >= start + 3599
     caveau.reset()
-    assert client.sys.read_health_status(method="GET")["server_time_utc"] < began + 3599
+    assert client.sys.read_health_status(method="GET")["server_time_utc"] < start + 3599
 
 
 def test_a_project_with_strict_warnings_and_a_module_named_as_in_the_standard_library(tmp_path, monkeypatch):
@@ -172,7 +172,7 @@ def test_a_project_with_strict_warnings_and_a_module_named_as_in_the_standard_li
 
 
 def test_an_interrupt_for_the_tests_spares_the_server(caveau):
-    """With ``pytest --pdb``, they go on after Ctrl-C, which the terminal sends to the whole group."""
+    """With ``pytest --pdb``, tests continue after Ctrl-C, which the terminal sends to the whole process group."""
     assert os.getpgid(caveau._process.pid) != os.getpgrp()
 
 
@@ -182,13 +182,13 @@ def test_the_log(caveau):
 
 def test_slow_answers(caveau, client):
     with caveau.slow(0.2):
-        began = time.perf_counter()
+        start = time.perf_counter()
         client.sys.read_health_status()
-        assert time.perf_counter() - began >= 0.199  # timers count whole milliseconds
+        assert time.perf_counter() - start >= 0.199  # timers count whole milliseconds
 
 
 def test_a_failure_that_is_asked_for_in_one_packet(caveau, client):
-    """The second request has a known head, so that no parser sees its body."""
+    """The second request's head is already cached, so no HTTP parser sees its body."""
     host = caveau.address.removeprefix("http://")
     fail = (
         f"POST /v1/sys/dev/fail HTTP/1.1\r\nHost: {host}\r\nX-Vault-Token: {caveau.token}\r\n"
@@ -210,7 +210,7 @@ def test_clients_that_write_with_put(caveau):
 
 
 def test_all_requests_go_to_the_process_that_fails(tmp_path):
-    """Worker processes would answer as usual."""
+    """Worker processes would not apply the injected failures."""
     (tmp_path / "caveau.hcl").write_text("worker_processes = 2")
     with Server(f"-config={tmp_path}/caveau.hcl") as server:
         assert psutil.Process(server._process.pid).children() == []
@@ -227,13 +227,13 @@ def test_the_list_of_processes_does_not_show_the_token(caveau):
 
 
 def test_a_path_of_the_api_causes_a_warning(caveau):
-    """The program under test would find no secret, and nobody would know why."""
+    """Otherwise the application under test would not find the secret, with no hint as to why."""
     with pytest.warns(UserWarning, match="For secret/data/shop/db of the API, give it secret/shop/db"):
         caveau.seed({"secret/data/shop/db": {"password": "hunter2"}})
 
 
 def test_a_project_with_a_seed(tmp_path):
-    """The plugin in a run of its own."""
+    """Use the plugin in a separate pytest run."""
     (tmp_path / "pytest.ini").write_text("[pytest]\ncaveau_seed = seed.yaml\n")
     (tmp_path / "seed.yaml").write_text("secret/shop/db:\n  password: hunter2\n")
     (tmp_path / "test_shop.py").write_text(
@@ -241,19 +241,19 @@ def test_a_project_with_a_seed(tmp_path):
         "    found = caveau.client.secrets.kv.v2.read_secret('shop/db', raise_on_deleted_version=True)\n"
         "    assert found['data']['data'] == {'password': 'hunter2'}\n"
     )
-    done = subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, capture_output=True, text=True)
-    assert "1 passed" in done.stdout, done.stdout
+    result = subprocess.run([sys.executable, "-m", "pytest", "-q"], cwd=tmp_path, capture_output=True, text=True)
+    assert "1 passed" in result.stdout, result.stdout
 
 
 def test_a_server_without_the_input_that_keeps_it_running_says_so():
     flags = ["-dev-control", "-dev-no-store-token", "-dev-listen-address=127.0.0.1:0"]
     command = [sys.executable, "-m", "caveau", "server", "-dev", *flags]
-    done = subprocess.run(command, input="", capture_output=True, text=True)
-    assert "Standard input was closed, which ends a server with -dev-control" in done.stdout
+    result = subprocess.run(command, input="", capture_output=True, text=True)
+    assert "Standard input was closed, which ends a server with -dev-control" in result.stdout
 
 
 def test_the_server_ends_with_the_program_that_started_it(tmp_path):
-    """It leaves no files."""
+    """The server also removes its temporary files."""
     code = "import time, caveau.testing as t\ns = t.Server()\nprint(s._process.pid, flush=True)\ntime.sleep(60)"
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True, env=environment) as parent:

@@ -42,17 +42,17 @@ PLACES = {
     "agent method": (_AUTO_AUTH % ("%s", _SINK % ""), "MethodConfig", {}),
     "agent sink": (_AUTO_AUTH % ("", _SINK), "SinkConfig", {}),
 }
-"""A configuration with a gap for one directive, the class of the directives there, and those that have no effect."""
+"""For each block: a template with a slot for one directive, its configuration class, and its ignored directives."""
 _VALUES = ("true", "600", '"30s"', '["text"]')
 
 
 def names():
     """Return the names of the directives that this version knows in each place."""
-    found = {}
+    by_place = {}
     for place, (_, class_name, ignored) in PLACES.items():
         cls = getattr(agent, class_name, None) or getattr(server, class_name, None)  # a release may lack it
-        found[place] = [*(directives(cls) if cls else ()), *ignored]
-    return found
+        by_place[place] = [*(directives(cls) if cls else ()), *ignored]
+    return by_place
 
 
 def generate(more_names):
@@ -84,4 +84,4 @@ def problem(label, text, directory):
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as scratch:
-        print(json.dumps([each for each in generate(json.load(sys.stdin)) if not problem(*each, scratch)]))
+        print(json.dumps([config for config in generate(json.load(sys.stdin)) if not problem(*config, scratch)]))

@@ -20,26 +20,37 @@ def parameters(value):
     """Return the name and kind of each parameter, and whether it is required."""
     with suppress(TypeError, ValueError):  # it is not callable, or it is built in
         return [
-            [each.name, each.kind.name, each.default is each.empty and not each.kind.name.startswith("VAR_")]
-            for each in inspect.signature(value).parameters.values()
+            [
+                parameter.name,
+                parameter.kind.name,
+                parameter.default is parameter.empty and not parameter.kind.name.startswith("VAR_"),
+            ]
+            for parameter in inspect.signature(value).parameters.values()
         ]
     return []
 
 
 def describe():
+    """Return the parameters of every public name in the documented modules, by qualified name."""
     api = {}
     for path in MODULES:
         try:
             module = importlib.import_module(path)
         except ModuleNotFoundError:  # an earlier release does not have it
             continue
-        own = [name for name, value in vars(module).items() if name.isupper() or inspect.getmodule(value) is module]
-        for name in getattr(module, "__all__", own):
+        defined_names = [
+            name for name, value in vars(module).items() if name.isupper() or inspect.getmodule(value) is module
+        ]
+        for name in getattr(module, "__all__", defined_names):
             value = getattr(module, name)
-            members = {f"{name}.{each}": getattr(value, each, None) for each in dir(value) if inspect.isclass(value)}
-            for member, each in {name: value, **members}.items():
+            members = {
+                f"{name}.{attribute}": getattr(value, attribute, None)
+                for attribute in dir(value)
+                if inspect.isclass(value)
+            }
+            for member, member_value in {name: value, **members}.items():
                 if "._" not in f".{member}" and name not in UNDOCUMENTED:
-                    api[f"{path}.{member}"] = parameters(each)
+                    api[f"{path}.{member}"] = parameters(member_value)
     return api
 
 

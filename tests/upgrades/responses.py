@@ -42,22 +42,23 @@ def replay(cases: Iterable[Case], program: Sequence[str], variables: dict[str, s
                     exchanges = play_alone(case, f"c{number}", side)
             else:
                 exchanges = play_alone(case, f"c{number}", shared)
-            results += [result(f"{case.area}: {case.name}: {sent.line}", answer) for sent, answer in exchanges]
+            results += [result(f"{case.area}: {case.name}: {sent.line}", response) for sent, response in exchanges]
     return results
 
 
-def result(request: str, answer: Answer) -> Result:
-    if not 200 <= answer.status < 400:
-        return Result(request, answer.status, frozenset(), answer.body[:200].decode(errors="replace").strip())
+def result(request: str, response: Answer) -> Result:
+    """Summarize a response as its status and either its field paths or its error text."""
+    if not 200 <= response.status < 400:
+        return Result(request, response.status, frozenset(), response.body[:200].decode(errors="replace").strip())
     try:
-        body = answer.json
+        body = response.json
     except orjson.JSONDecodeError:
-        return Result(request, answer.status, frozenset({"<body>"} if answer.body else ()), "")
+        return Result(request, response.status, frozenset({"<body>"} if response.body else ()), "")
     if isinstance(body, dict) and "request_id" in body and not any(map(body.get, _PAYLOAD)) and body.get("warnings"):
         body = None  # it only has warnings, so it becomes a 204 once their cause is fixed
     if " sys/metrics" in request and isinstance(body, dict):
         body = dict.fromkeys(body)  # the series in it depend on what has happened in the last few seconds
-    return Result(request, answer.status, frozenset(_fields(body, "")), "")
+    return Result(request, response.status, frozenset(_fields(body, "")), "")
 
 
 def _fields(value: Any, parent: str) -> Iterator[str]:

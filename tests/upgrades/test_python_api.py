@@ -17,6 +17,7 @@ DECORATORS = ("delete", "head", "list_", "patch", "read", "scan", "update")
 
 
 def incompatibilities(released, current):
+    """Describe each change from the ``released`` API to the ``current`` one that could break a caller."""
     for name, old in released.items():
         if name not in current:
             yield f"{name} is gone"
@@ -33,7 +34,7 @@ def incompatibilities(released, current):
                     yield f"{name} no longer takes {parameter}"
             elif parameter not in kinds:
                 yield f"{name} no longer takes {parameter}"
-            elif [each[:2] for each in new[position : position + 1]] != [[parameter, kind]]:
+            elif [entry[:2] for entry in new[position : position + 1]] != [[parameter, kind]]:
                 yield f"{name} no longer takes {parameter} at position {position}"
         for parameter, _, required in new:
             if required and parameter not in old_required:

@@ -24,7 +24,7 @@ runpy.run_module("caveau", run_name="__main__")
 
 
 def _cases(releases):
-    """The current scenarios, and those of the releases that have been changed or removed since."""
+    """Return the current scenarios, and those of previous releases that have since been changed or removed."""
     cases = {}
     directories = [directory / "caveau/tests/differential/cases" for directory in releases.values()]
     for case in [*load(), *(case for directory in directories for case in load(directory))]:

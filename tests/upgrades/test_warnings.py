@@ -35,8 +35,8 @@ async def server():
 )
 async def test_the_request_succeeds_with_a_warning(server, path, body, warning):
     await server.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
-    (found,) = (await server.call("update", path, body)).warnings
-    assert warning in found
+    (actual,) = (await server.call("update", path, body)).warnings
+    assert warning in actual
 
 
 async def test_a_symmetric_key_ignores_the_padding_scheme(server):
