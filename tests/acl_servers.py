@@ -1,7 +1,7 @@
-"""Servers of Consul and Nomad on loopback: the real ones, and both as their documentation and answers describe them.
+"""Consul and Nomad servers on loopback: the real binaries, and fakes based on their documentation and responses.
 
-The described ones are as strict as Consul 1.16 and Nomad 1.11: errors are text, unknown fields are refused, and the
-first token can be created only once.
+The fakes are as strict as Consul 1.16 and Nomad 1.11: errors are plain text, unknown fields are rejected, and the ACL
+system can be bootstrapped only once.
 """
 
 from __future__ import annotations
@@ -27,28 +27,29 @@ MANAGEMENT = {"ID": "00000000-0000-0000-0000-000000000001", "Name": "global-mana
 
 
 class AclServer:
-    """What tests ask a server, with its first token."""
+    """A test client for the ACL API of a server. It uses the bootstrap token by default."""
 
     def __init__(self, service: str, address: str) -> None:
         self.service, self.address = service, address
         self.token = ""
 
     def ask(self, method: str, path: str, body: Any = None, token: str = "") -> Any:
-        """Raises HTTPError."""
+        """Send a request and return the decoded JSON response. Raises HTTPError on an error status."""
         headers = {f"X-{self.service}-Token": token or self.token}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(f"http://{self.address}/v1/{path}", data, headers, method=method)
-        with urllib.request.urlopen(request, timeout=30) as answer:
-            return json.loads(answer.read() or b"null")
+        with urllib.request.urlopen(request, timeout=30) as response:
+            return json.loads(response.read() or b"null")
 
     def bootstrap(self) -> None:
         self.token = self.ask("PUT", "acl/bootstrap")["SecretID"]
 
     def tokens(self) -> dict[str, dict[str, Any]]:
-        """All tokens by their accessors."""
+        """Return all tokens, keyed by accessor."""
         return {token["AccessorID"]: token for token in self.ask("GET", "acl/tokens")}
 
     def accepts(self, secret: str) -> bool:
+        """Return whether the server accepts ``secret`` as a valid token."""
         try:
             self.ask("GET", "acl/token/self", token=secret)
         except HTTPError as error:
@@ -79,19 +80,22 @@ def _nomad(home: Path, ports: list[int]) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def real(service: str, home: Path) -> Iterator[AclServer]:
-    """A real Consul or Nomad with its first token. Raises FileNotFoundError if the program is not installed."""
+    """Run a real Consul or Nomad with bootstrapped ACLs. Raises FileNotFoundError if the binary is not installed."""
     with contextlib.ExitStack() as stack:
         sockets = [stack.enter_context(socket.socket()) for _ in range(3)]
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        ports = [each.getsockname()[1] for each in sockets]
+        for sock in sockets:
+            sock.bind(("127.0.0.1", 0))
+        ports = [sock.getsockname()[1] for sock in sockets]
     config, log = home / "server.json", home / "log"
     settings, option = {"Consul": (_consul, "-config-file"), "Nomad": (_nomad, "-config")}[service]
     config.write_text(json.dumps(settings(home, ports)))
     server = AclServer(service, f"127.0.0.1:{ports[0]}")
 
     def is_ready() -> bool:
-        """A new server has to elect itself before it creates tokens, and Consul also to leave the old ACL system."""
+        """Try to bootstrap the ACLs, and return whether that succeeded.
+
+        A new server must first elect itself, and Consul must also leave the legacy ACL mode.
+        """
         assert process.poll() is None, log.read_text()
         with contextlib.suppress(URLError, OSError):
             server.bootstrap()
@@ -108,12 +112,15 @@ def real(service: str, home: Path) -> Iterator[AclServer]:
 
 
 class Problem(Exception):
-    """An error with its status and text."""
+    """An HTTP error response. The arguments are the status and the text."""
 
 
 class DescribedServer(AclServer):
-    """``busy``: how many requests are refused next, because there are too many. ``requests``: the method and path of
-    each. ``interrupt`` is called when a token has been created, but nobody knows this yet."""
+    """Base class of the fake Consul and Nomad servers.
+
+    ``busy`` is the number of upcoming requests to reject with 429. ``requests`` records the method and path of each
+    request. ``interrupt`` is called after a token is created, before the response is sent.
+    """
 
     def __init__(self, service: str, address: str) -> None:
         super().__init__(service, address)
@@ -124,18 +131,19 @@ class DescribedServer(AclServer):
         self.interrupt = lambda: None
 
     def answer(self, method: str, path: str, query: dict[str, list[str]], secret: str, body: Any) -> Any:
+        """Handle a request and return the JSON body of the response. Raises ApiError for an error response."""
         self.requests.append(f"{method} {path}")
         if self.busy:
             self.busy -= 1
             raise Problem(429, "rate limit exceeded, try again later or against a different server")
         if (method, path) == ("PUT", "/v1/acl/bootstrap"):
             return self.first_token(body or {})
-        own = next((each for each in self.stored.values() if each["SecretID"] == secret), None)
+        caller_token = next((token for token in self.stored.values() if token["SecretID"] == secret), None)
         if (method, path) == ("GET", "/v1/acl/token/self"):
-            return own or self.unknown(secret)
-        self.check_management(own)
+            return caller_token or self.unknown(secret)
+        self.check_management(caller_token)
         if (method, path) == ("GET", "/v1/acl/tokens"):
-            return [{k: v for k, v in each.items() if k != "SecretID"} for each in self.stored.values()]
+            return [{k: v for k, v in token.items() if k != "SecretID"} for token in self.stored.values()]
         if (method, path) == ("PUT", "/v1/acl/token"):
             return self.new_token(body)
         accessor = path.removeprefix("/v1/acl/token/")
@@ -148,8 +156,8 @@ class DescribedServer(AclServer):
         self.interrupt()
         return token
 
-    def new(self, **more: Any) -> dict[str, Any]:
-        return {"AccessorID": str(uuid.uuid4()), "SecretID": str(uuid.uuid4()), **more}
+    def new(self, **fields: Any) -> dict[str, Any]:
+        return {"AccessorID": str(uuid.uuid4()), "SecretID": str(uuid.uuid4()), **fields}
 
     def first_token(self, body: dict[str, str]) -> Any:
         raise NotImplementedError
@@ -157,7 +165,7 @@ class DescribedServer(AclServer):
     def unknown(self, secret: str) -> Any:
         raise NotImplementedError
 
-    def check_management(self, own: dict[str, Any] | None) -> None:
+    def check_management(self, caller_token: dict[str, Any] | None) -> None:
         raise NotImplementedError
 
     def new_token(self, body: dict[str, Any]) -> Any:
@@ -168,8 +176,9 @@ class DescribedServer(AclServer):
 
 
 class DescribedConsul(DescribedServer):
-    """``enterprise``: with namespaces and partitions. ``old``: Consul 1.10 or earlier, where tokens can have rules of
-    their own."""
+    """A fake Consul. ``enterprise`` enables namespaces and partitions. ``old`` emulates Consul 1.10 or earlier, where
+    tokens can have inline rules.
+    """
 
     enterprise = old = False
     policies = {"global-management", "reader", "shop"}
@@ -185,17 +194,17 @@ class DescribedConsul(DescribedServer):
     def unknown(self, secret: str) -> Any:
         raise Problem(403, "token does not exist: ACL not found")
 
-    def check_management(self, own: dict[str, Any] | None) -> None:
-        if own is None:
+    def check_management(self, caller_token: dict[str, Any] | None) -> None:
+        if caller_token is None:
             raise Problem(403, "ACL not found")
-        if MANAGEMENT not in own["Policies"]:
+        if MANAGEMENT not in caller_token["Policies"]:
             raise Problem(403, "Permission denied: token lacks permission 'acl:write'")
 
     def answer(self, method: str, path: str, query: dict[str, list[str]], secret: str, body: Any) -> Any:
         if path.startswith(("/v1/acl/create", "/v1/acl/destroy/")):
             if not self.old:
                 raise Problem(410, f"Endpoint {path} for the legacy ACL system was removed in Consul 1.11.")
-            self.check_management(next((each for each in self.stored.values() if each["SecretID"] == secret), None))
+            self.check_management(next((token for token in self.stored.values() if token["SecretID"] == secret), None))
             id_ = body["ID"] if body else path.rpartition("/")[2]
             if body:
                 self.stored[id_] = {"AccessorID": "", "SecretID": id_, "Rules": body["Rules"], "Policies": []}
@@ -205,16 +214,16 @@ class DescribedConsul(DescribedServer):
         return super().answer(method, path, query, secret, body)
 
     def new_token(self, body: dict[str, Any]) -> Any:
-        places = {"Namespace", "Partition"}
-        if unknown := body.keys() - self.fields - (places if self.enterprise else set()):
+        enterprise_fields = {"Namespace", "Partition"}
+        if unknown := body.keys() - self.fields - (enterprise_fields if self.enterprise else set()):
             raise Problem(400, f'Token decoding failed: json: unknown field "{min(unknown)}"')
         if str(uuid.UUID(body["AccessorID"])) in self.stored:
             raise Problem(500, "Invalid Token: AccessorID is already in use")
-        policies = [MANAGEMENT if each.get("ID") == MANAGEMENT["ID"] else each for each in body.get("Policies", [])]
-        for each in policies:
-            if each["Name"] not in self.policies:
-                raise Problem(500, f'No such ACL policy with name "{each["Name"]}"')
-        if any(not each.get("Datacenter") for each in body.get("NodeIdentities", [])):
+        policies = [MANAGEMENT if link.get("ID") == MANAGEMENT["ID"] else link for link in body.get("Policies", [])]
+        for link in policies:
+            if link["Name"] not in self.policies:
+                raise Problem(500, f'No such ACL policy with name "{link["Name"]}"')
+        if any(not link.get("Datacenter") for link in body.get("NodeIdentities", [])):
             raise Problem(500, "Node identity is missing the datacenter field on this token")
         return self.add(self.new(**body | {"Policies": policies}))
 
@@ -222,15 +231,15 @@ class DescribedConsul(DescribedServer):
         if query.keys() - ({"ns", "partition"} if self.enterprise else set()):
             raise Problem(400, 'Invalid query parameter: "ns" - Namespaces is a Consul Enterprise feature')
         token = self.stored.get(accessor)
-        place = {"Namespace": query.get("ns", [""])[0], "Partition": query.get("partition", [""])[0]}
-        if token is None or any(token.get(name, "") != value for name, value in place.items()):
+        scope = {"Namespace": query.get("ns", [""])[0], "Partition": query.get("partition", [""])[0]}
+        if token is None or any(token.get(name, "") != value for name, value in scope.items()):
             raise Problem(403, "token does not exist: ACL not found")
         del self.stored[accessor]
         return True
 
 
 class DescribedNomad(DescribedServer):
-    """``test_nomad.py`` compares its answers with those of a real one."""
+    """A fake Nomad. ``test_nomad.py`` compares its responses with those of a real one."""
 
     def first_token(self, body: dict[str, str]) -> Any:
         if self.is_bootstrapped:
@@ -240,14 +249,14 @@ class DescribedNomad(DescribedServer):
         return self.add(self.new(SecretID=str(uuid.UUID(secret)), Name="Bootstrap Token", Type="management"))
 
     def unknown(self, secret: str) -> Any:
-        if len(secret) != 36:  # it may be a signed token then
+        if len(secret) != 36:  # Nomad treats anything other than a UUID as a JWT.
             raise Problem(
                 500, "failed to parse signed token: go-jose/go-jose: compact JWS format must have three parts"
             )
         raise Problem(403, "Permission denied")
 
-    def check_management(self, own: dict[str, Any] | None) -> None:
-        if own is None or own["Type"] != "management":
+    def check_management(self, caller_token: dict[str, Any] | None) -> None:
+        if caller_token is None or caller_token["Type"] != "management":
             raise Problem(403, "Permission denied")
 
     def new_token(self, body: dict[str, Any]) -> Any:
@@ -283,11 +292,11 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             value = self.described.answer(
                 self.command, url.path, parse_qs(url.query), secret, json.loads(body) if body else None
             )
-            status, kind, text = 200, "application/json", b"" if value is None else json.dumps(value).encode()
-        except Problem as problem:
-            status, kind, text = problem.args[0], "text/plain; charset=utf-8", problem.args[1].encode()
+            status, content_type, text = 200, "application/json", b"" if value is None else json.dumps(value).encode()
+        except Problem as error:
+            status, content_type, text = error.args[0], "text/plain; charset=utf-8", error.args[1].encode()
         self.send_response(status)
-        self.send_header("Content-Type", kind)
+        self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(text)))
         self.end_headers()
         self.wfile.write(text)
@@ -300,7 +309,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
 @contextlib.contextmanager
 def described(kind: type[DescribedServer], port: int = 0) -> Iterator[Any]:
-    """A server without tokens."""
+    """Run a fake server of class ``kind`` that has no tokens yet."""
     handler = type("Handler", (_Handler,), {})
     with http.server.ThreadingHTTPServer(("127.0.0.1", port), handler) as listener:
         listener.daemon_threads = True

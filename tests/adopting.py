@@ -1,4 +1,4 @@
-"""Takes over small data of an old server, which tests give as decoded entries."""
+"""Helpers that migrate small Vault or OpenBao data sets, which tests provide as decoded storage entries."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from caveau.tests.server.harness import Server
 
 AWARE_UUID = "aware-uuid"
 BATCH_KEY = bytes(range(32))
-"""Encrypts the batch tokens of the old server, with term 1."""
+"""The key (term 1) that encrypts the old server's batch tokens."""
 
 
 class Entries(Copy):
-    """Entries in memory: reading a file would block the event loop."""
+    """An in-memory storage copy. Reading a file would block the event loop."""
 
     def __init__(self, entries: Mapping[str, bytes]) -> None:
         self._entries = dict(sorted(entries.items()))
@@ -30,12 +30,12 @@ class Entries(Copy):
         return (key for key in self._entries if key.startswith(prefix))
 
     def names(self, prefix: str = "") -> list[str]:
-        inside = (key.removeprefix(prefix).partition("/") for key in self.keys(prefix))
-        return list(dict.fromkeys(name + slash for name, slash, _ in inside))
+        parts = (key.removeprefix(prefix).partition("/") for key in self.keys(prefix))
+        return list(dict.fromkeys(name + slash for name, slash, _ in parts))
 
 
 class PlainBarrier(OldBarrier):
-    """The entries are not encrypted."""
+    """A barrier whose entries are not encrypted."""
 
     def __init__(self, copy: Copy) -> None:
         self._copy = copy
@@ -46,13 +46,15 @@ class PlainBarrier(OldBarrier):
 
 
 async def adopt(server: Server, entries: Mapping[str, Any], *, server_version: str = "2.5.0") -> Report:
-    """Let ``server`` take over the entries of an old one: see ``old_server``."""
+    """Migrate the entries of an old server into ``server``. See ``old_server`` for their format."""
     return await take_over(old_server(entries, server_version), server.tenant)
 
 
 def old_server(entries: Mapping[str, Any], server_version: str = "2.5.0") -> OldServer:
-    """An old server with these entries, by their full keys. Values other than bytes become JSON. Version 1 is Vault,
-    and 2 is OpenBao."""
+    """Return an old server with these entries, keyed by full storage key.
+
+    Values other than bytes are encoded as JSON. Version 1.x is Vault, and 2.x is OpenBao.
+    """
     stored = {key: value if isinstance(value, bytes) else json.dumps(value).encode() for key, value in entries.items()}
     copy = Entries({f"core/versions/{server_version}": b"{}", **stored})
     return OldServer(copy, PlainBarrier(copy))
@@ -62,8 +64,10 @@ async def adopt_mount(
     server: Server, kind: str, entries: Mapping[str, Any], *, table: str = "mounts",
     server_version: str = "2.5.0", **options: str,
 ) -> Report:  # fmt: skip
-    """Take over one mount of the type ``kind``, which is also its path, with these ``options``. The keys of ``entries``
-    are relative to its data."""
+    """Migrate one mount of type ``kind``, which is also its path, with these ``options``.
+
+    The keys of ``entries`` are relative to the storage of the mount.
+    """
     folder = "auth" if table == "auth" else "logical"
     mount = {
         "table": table, "path": f"{kind}/", "type": kind, "uuid": f"{kind}-uuid", "accessor": f"{kind}_12345678",
@@ -82,9 +86,9 @@ def protobuf(fields: Mapping[int, Value]) -> bytes:
     Fixtures give field numbers instead of using the server's definitions, so that a wrong number there fails a test.
     """
     return b"".join(
-        _field(number, each)
+        _field(number, item)
         for number, value in fields.items()
-        for each in (value if isinstance(value, list) else [value])
+        for item in (value if isinstance(value, list) else [value])
     )
 
 
@@ -96,9 +100,9 @@ def _field(number: int, value: Value) -> bytes:
 
 
 def varint(number: int) -> bytes:
-    """A number of a protocol buffer, with 7 bits in each byte."""
-    found = bytearray()
+    """Encode a number as a Protocol Buffers varint, with 7 bits in each byte."""
+    encoded = bytearray()
     while number > 127:
-        found.append(number & 127 | 128)
+        encoded.append(number & 127 | 128)
         number >>= 7
-    return bytes([*found, number])
+    return bytes([*encoded, number])

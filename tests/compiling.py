@@ -1,6 +1,6 @@
-"""Compiles the tests while another process collects them.
+"""Precompiles the tests while another process collects them.
 
-pytest rewrites every ``assert``, so that it can show what was compared. In a fresh clone, this takes as long as
+pytest rewrites every ``assert`` so that it can show the compared values. In a fresh clone, this takes as long as
 everything else before the first test.
 """
 
@@ -15,8 +15,11 @@ from _pytest.assertion.rewrite import PYC_TAIL, _rewrite_test, _write_pyc, asser
 
 
 def compile_from_the_last(config: pytest.Config, folder: Path) -> None:
-    """Compile all tests in a folder that never were. The process that collects them does so too, from the first."""
-    gc.disable()  # as it does
+    """Compile the tests in a directory that have no cached bytecode, last file first.
+
+    The collecting process starts at the first file, so the two share the work.
+    """
+    gc.disable()  # The collecting process disables it too.
     for file in sorted(chain(folder.rglob("test_*.py"), folder.rglob("conftest.py")), reverse=True):
         compiled = get_cache_dir(file) / (file.stem + PYC_TAIL)
         if not compiled.exists():

@@ -1,4 +1,4 @@
-"""What every test gets: none may block the event loop, and in CI none may be skipped."""
+"""Global fixtures and hooks. No test may block the event loop, and none may be skipped in CI."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from importlib.metadata import version
 from typing import Any
 
-os.environ["CAVEAU_FREEZE"] = "1"  # nobody may change a frozen record, in the servers that tests start either
+os.environ["CAVEAU_FREEZE"] = "1"  # Enforce frozen records, also in the servers that tests start.
 
 import caveau.tests.quick_passwords  # noqa: F401 - importing it is enough
 import pytest
@@ -24,15 +24,15 @@ from caveau.tests.rabbitmq import RabbitMq, rabbitmq_node
 from caveau.tests.tools import SkipSummary
 from hypothesis import settings
 
-# A busy machine is no failure, and CI tries the same examples every time.
+# No deadline, because the machine may be busy. CI tries the same examples every time.
 settings.register_profile("busy", deadline=None, derandomize="CAVEAU_CI" in os.environ)
 settings.load_profile("busy")
 
-# Else every server that a test starts compiles its code anew, which takes most of its start.
+# Otherwise every server that a test starts recompiles its code, which dominates its startup time.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
-# A shell's background jobs ignore Ctrl-C, and so would the programs that tests start.
+# A shell's background jobs ignore SIGINT, and the processes that tests start would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
@@ -46,7 +46,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection() -> None:
-    """What is collected stays until the end: looking for garbage in it takes a tenth of the time of the quick tests."""
+    """Disable garbage collection while pytest collects the tests.
+
+    The collected objects live until the end, and scanning them takes a tenth of the run time of the quick tests.
+    """
     gc.disable()
 
 
@@ -64,35 +67,43 @@ def _is_slow(item: pytest.Item) -> bool:
 
 
 def _grouped(items: list[pytest.Item]) -> list[list[int]]:
-    """Group the tests for several processes. Groups with slow tests come first, else one process has the last of them
-    alone.
+    """Split the tests into groups of indexes to distribute among processes.
 
-    Tests that share the fixtures of a module stay together, else each process would start the same servers.
+    Groups with slow tests come first, so that no process is left running the last of them alone. Tests that share
+    module-scoped fixtures stay together, so that the same servers are not started in every process.
     """
     groups: dict[str, list[int]] = {}
-    for place, item in enumerate(items):
-        groups.setdefault(_group(item), []).append(place)
-    return sorted(groups.values(), key=lambda group: (not any(_is_slow(items[each]) for each in group), -len(group)))
+    for index, item in enumerate(items):
+        groups.setdefault(_group(item), []).append(index)
+    return sorted(
+        groups.values(), key=lambda group: (not any(_is_slow(items[member]) for member in group), -len(group))
+    )
 
 
 _SLOW_TO_START = {"rabbitmq", "kubernetes"}
-"""Fixtures that one process starts for all. The comparison with OpenBao uses both."""
+"""Fixtures that only one process starts. The differential tests against OpenBao use both."""
 
 
 def _group(item: pytest.Item) -> str:
-    found = getattr(item, "_fixtureinfo", None)
-    fixtures = found.name2fixturedefs if found else {}
-    used = {each.scope for name, all_of_it in fixtures.items() if name != "_loop_never_blocks" for each in all_of_it}
-    if "rabbitmq" in item.nodeid or (found and _SLOW_TO_START.intersection(found.names_closure)):
+    """Return the name of the group of tests that must run in the same process as ``item``."""
+    fixture_info = getattr(item, "_fixtureinfo", None)
+    fixtures = fixture_info.name2fixturedefs if fixture_info else {}
+    scopes = {
+        definition.scope
+        for name, definitions in fixtures.items()
+        if name != "_loop_never_blocks"
+        for definition in definitions
+    }
+    if "rabbitmq" in item.nodeid or (fixture_info and _SLOW_TO_START.intersection(fixture_info.names_closure)):
         return "slow to start"
-    if named := item.get_closest_marker("same_process"):
-        return str(named.args[0])
-    return item.nodeid if _is_slow(item) and "module" not in used else item.nodeid.partition("::")[0]
+    if marker := item.get_closest_marker("same_process"):
+        return str(marker.args[0])
+    return item.nodeid if _is_slow(item) and "module" not in scopes else item.nodeid.partition("::")[0]
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[Any]) -> Iterator[Any]:
-    """In CI everything that a test needs is there: one that is skipped for want of it fails."""
+    """Turn skipped tests into failures in CI, where all dependencies are expected to be installed."""
     report = yield
     if report.skipped and os.environ.get("CAVEAU_CI"):
         report.outcome = "failed"
@@ -102,11 +113,11 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[Any]) -> 
 
 @pytest.fixture(scope="session")
 def _blocking_calls() -> BlockBuster:
-    """What Caveau's own code may not call on the event loop.
+    """A detector for calls that Caveau's own code must not make on the event loop.
 
-    Point reads of the embedded store are direct on purpose (about 5 microseconds each).
+    Point reads of the embedded store are allowed on purpose (about 5 microseconds each).
     """
-    found = BlockBuster("caveau")
+    detector = BlockBuster("caveau")
     for name in (
         "sqlite3.Cursor.execute",
         "sqlite3.Connection.execute",
@@ -115,27 +126,27 @@ def _blocking_calls() -> BlockBuster:
         "sqlite3.Cursor.fetchall",
         "sqlite3.Cursor.executemany",
     ):
-        found.functions.pop(name, None)
-    for function in found.functions.values():
-        # A module that reads files when it is imported: else a test would fail if it is the first to import it.
+        detector.functions.pop(name, None)
+    for function in detector.functions.values():
+        # Modules may read files on import. Otherwise the first test to import one would fail.
         function.can_block_in("<frozen importlib._bootstrap>", {"_find_and_load"})
-        # The files that libpq would read, when a connection is made
+        # asyncpg reads the same files as libpq when it connects.
         function.can_block_in("asyncpg/connect_utils.py", {"_parse_connect_arguments"})
         function.can_block_in("pymongo/pool_options.py", {"get_container_env_info"})  # looks for one file
         function.can_block_in("framework/cron.py", {"_time_zone"})  # reads one small file, once for each time zone
-        function.can_block_in("framework/adoption.py", {"adoption_of"})  # looks for a module, while it serves nobody
-        function.can_block_in("storage/raft/log/wal.py", {"flush"})  # by a disk that is quick
+        function.can_block_in("framework/adoption.py", {"adoption_of"})  # finds a module before serving
+        function.can_block_in("storage/raft/log/wal.py", {"flush"})  # only if the disk is fast
         function.can_block_in("server/audit/file.py", {"write_at_once"})  # likewise
-        function.can_block_in("storage/raft/state_machine/overlay.py", {"add"})  # by another thread, for an assignment
-        function.can_block_in("asyncio/runners.py", {"close"})  # by a thread that ends, when the loop serves nobody
-    return found
+        function.can_block_in("storage/raft/state_machine/overlay.py", {"add"})  # another thread locks it briefly
+        function.can_block_in("asyncio/runners.py", {"close"})  # joins a thread at shutdown
+    return detector
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _loop_never_blocks(_blocking_calls: BlockBuster) -> Iterator[None]:
     """Fail a test in which Caveau's own code makes a blocking call on the event loop.
 
-    For a whole module, because it takes as long to begin this as to run a small test.
+    The fixture is module-scoped because activating the detector takes as long as a small test.
     """
     _blocking_calls.activate()
     yield
@@ -155,7 +166,7 @@ def postgresql() -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def kubernetes() -> Iterator[Any]:
-    """A real API server of Kubernetes, where Caveau has the rights that its documentation names."""
+    """A real Kubernetes API server on which Caveau has the permissions listed in its documentation."""
     from caveau.tests.kube_apiserver import kube_apiserver
 
     with contextlib.ExitStack() as stack:
@@ -194,7 +205,7 @@ def radius(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 @pytest.fixture(scope="session")
 def rabbitmq() -> Iterator[RabbitMq]:
-    """A node of RabbitMQ."""
+    """A RabbitMQ node."""
     with contextlib.ExitStack() as stack:
         try:
             node = stack.enter_context(rabbitmq_node())

@@ -1,8 +1,8 @@
-"""Services of a compose file without Docker: what the file and the Dockerfile say, with the kernel's own means.
+"""Runs the services of a compose file without Docker, using Linux namespaces. Requires root.
 
-Each service has a network namespace on a bridge, a root file system of its own that is read-only, the mounts, the
-environment, the user and the rights that are written there, and the names of the others in its hosts file. What is
-inside is this machine and this checkout instead of the image. Needs root.
+Each service gets a network namespace on a bridge, its own read-only root file system, and a hosts file with the other
+services. Mounts, environment, user and capabilities come from the compose file and the Dockerfile. The container holds
+this machine's files and this checkout instead of the image.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ _DOCKERS = (
     ",+chown,+dac_override,+fowner,+fsetid,+kill,+setgid,+setuid,+setpcap,+net_bind_service,+net_raw,+sys_chroot"
     ",+mknod,+audit_write,+setfcap"
 )
-"""The capabilities that Docker leaves to a container."""
+"""Docker's default capabilities for a container."""
 _HIDDEN = [name for name in ("home", "root") if Path(sys.executable).resolve().parts[1] != name]
-"""Folders of this machine that the image does not have. The kernel takes such a device for a deleted file."""
+"""Host directories that the image lacks. They are hidden with overlayfs whiteouts (character devices 0:0)."""
 _NEEDED = ("ip", "unshare", "nsenter", "setpriv", "mount")
 
 
 def missing() -> str:
-    """Why this machine cannot do it; empty if it can."""
+    """Return the reason why this machine cannot run the containers, or an empty string if it can."""
     if os.geteuid():
         return "needs root, to create network namespaces"
     if absent := [name for name in _NEEDED if shutil.which(name) is None]:
@@ -48,23 +48,23 @@ def missing() -> str:
 
 
 class Image:
-    """What the last stage of the Dockerfile says of a process."""
+    """The process settings from the last stage of a Dockerfile."""
 
     def __init__(self, dockerfile: str) -> None:
         stage = dockerfile.rpartition("\nFROM ")[2].replace("\\\n", " ")
         lines = [line.split(maxsplit=1) for line in stage.splitlines()[1:] if line and line[0].isupper()]
-        said = dict(lines)
-        self.entrypoint: list[str] = json.loads(said["ENTRYPOINT"])
-        self.command: list[str] = json.loads(said.get("CMD", "[]"))
+        instructions = dict(lines)
+        self.entrypoint: list[str] = json.loads(instructions["ENTRYPOINT"])
+        self.command: list[str] = json.loads(instructions.get("CMD", "[]"))
         self.steps = [step for name, step in lines if name == "RUN" and not step.startswith("apt-get")]
         self.files = [step.split() for name, step in lines if name == "COPY" and not step.startswith("--from")]
-        self.user: str = said["USER"]
+        self.user: str = instructions["USER"]
         self.homes = {"0": "/root"} | dict(re.findall(r"echo \w+:x:(\d+):\d+::([^:]+):", " ".join(self.steps)))
-        self.directory: str = said["WORKDIR"]
+        self.directory: str = instructions["WORKDIR"]
         self.environment = {
             "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
         }
-        for pair in shlex.split(said["ENV"]):
+        for pair in shlex.split(instructions["ENV"]):
             name, _, value = pair.partition("=")
             self.environment[name] = value.replace("$PATH", self.environment["PATH"])
 
@@ -72,31 +72,32 @@ class Image:
 class Service:
     """One container."""
 
-    def __init__(self, composition: Composition, name: str, said: dict[str, Any], address: str) -> None:
-        self.name, self.said, self.address = name, said, address
+    def __init__(self, composition: Composition, name: str, spec: dict[str, Any], address: str) -> None:
+        self.name, self.said, self.address = name, spec, address
         self.namespace = f"{composition.prefix}-{name}"
         self.place = composition.folder / name
         self.image = composition.image
-        self.user = said.get("user", self.image.user)
+        self.user = spec.get("user", self.image.user)
         home = self.image.homes.get(self.user.split(":")[0], "/")
-        given = said.get("environment", {})
+        variables = spec.get("environment", {})
         self.environment = {**self.image.environment, "HOME": home} | dict(
-            given.items() if isinstance(given, dict) else (each.split("=", 1) for each in given)
+            variables.items() if isinstance(variables, dict) else (pair.split("=", 1) for pair in variables)
         )
-        self.mounts = [volume.split(":") for volume in said.get("volumes", ())]
+        self.mounts = [volume.split(":") for volume in spec.get("volumes", ())]
         self.process: subprocess.Popen[bytes] | None = None
-        program, command = said.get("entrypoint"), said.get("command")
-        if command is None:  # another entry point does not get the image's command
-            command = self.image.command if program is None else []
-        self.command = [*_words(program or self.image.entrypoint), *_words(command)]
+        entrypoint, command = spec.get("entrypoint"), spec.get("command")
+        if command is None:  # Overriding the entry point also discards the image's command.
+            command = self.image.command if entrypoint is None else []
+        self.command = [*_words(entrypoint or self.image.entrypoint), *_words(command)]
         for source, *_ in self.mounts:
-            made = composition.volumes / source
-            if "/" not in source and not made.exists():  # a named volume: it begins as what the image has there
-                made.mkdir(mode=0o700)
-                os.chown(made, 65532, 65532)
+            volume_dir = composition.volumes / source
+            if "/" not in source and not volume_dir.exists():  # A new named volume gets the owner that the image sets.
+                volume_dir.mkdir(mode=0o700)
+                os.chown(volume_dir, 65532, 65532)
 
     @property
     def _confined(self) -> list[str]:
+        """The ``setpriv`` command prefix that applies the user and capabilities of the service."""
         user, group = self.user.split(":")
         flags = [f"--reuid={user}", f"--regid={group}", "--clear-groups"]
         dropped = self.said.get("cap_drop") == ["ALL"]
@@ -106,14 +107,15 @@ class Service:
         return ["setpriv", *flags]
 
     def _script(self, volumes: Path) -> str:
-        """Make the root file system, and become the process in it."""
-        place, root = shlex.quote(str(self.place)), shlex.quote(str(self.place / "root"))
+        """Return a shell script that builds the root file system and executes the service in it."""
+        directory, root = shlex.quote(str(self.place)), shlex.quote(str(self.place / "root"))
         repository = shlex.quote(str(ROOT))
         lines = [
             "set -e",
-            f"mkdir -p {place} && mount -t tmpfs tmpfs {place} && mkdir {place}/upper {place}/work {root}",
-            *(f"mknod {place}/upper/{name} c 0 0" for name in _HIDDEN),
-            f"mount -t overlay overlay -o lowerdir=/,upperdir={place}/upper,workdir={place}/work {root}",
+            f"mkdir -p {directory} && mount -t tmpfs tmpfs {directory} && mkdir {directory}/upper {directory}/work "
+            f"{root}",
+            *(f"mknod {directory}/upper/{name} c 0 0" for name in _HIDDEN),
+            f"mount -t overlay overlay -o lowerdir=/,upperdir={directory}/upper,workdir={directory}/work {root}",
             f"mkdir -p {root}/opt/caveau/bin {root}{self.image.directory} {root}{repository}",
             f"ln -s {shlex.quote(str(Path(sys.executable).parent / 'caveau'))} {root}/opt/caveau/bin/caveau",
             *(f"cp {repository}/{source} {root}{target}" for source, target in self.image.files),
@@ -124,12 +126,12 @@ class Service:
             lines.append(f"mount -t tmpfs -o {options} tmpfs {root}{target}")
         lines += [f"mkdir -p {root}{repository}", f"mount --bind -o ro {repository} {root}{repository}"]
         for source, target, *options in self.mounts:
-            where = shlex.quote(str(volumes / source if "/" not in source else ROOT / source))
-            if Path(where).is_file():
+            host_path = shlex.quote(str(volumes / source if "/" not in source else ROOT / source))
+            if Path(host_path).is_file():
                 lines.append(f"mkdir -p {root}{Path(target).parent} && touch {root}{target}")
             else:
                 lines.append(f"mkdir -p {root}{target}")
-            lines.append(f"mount --bind {where} {root}{target}")
+            lines.append(f"mount --bind {host_path} {root}{target}")
             if options == ["ro"]:
                 lines.append(f"mount -o remount,bind,ro {root}{target}")
         for file in ("hosts", "host.conf", "resolv.conf"):
@@ -138,7 +140,7 @@ class Service:
         if self.said.get("read_only"):
             lines.append(f"mount -o remount,ro {root}")
         if limits := self.said.get("ulimits"):
-            files = min(limits["nofile"], resource.getrlimit(resource.RLIMIT_NOFILE)[1])  # more is not ours to give
+            files = min(limits["nofile"], resource.getrlimit(resource.RLIMIT_NOFILE)[1])  # cannot exceed the hard limit
             lines += [f"ulimit -c {limits['core']}", f"ulimit -n {files}"]
         lines.append(f"cd {root}{self.image.directory}")
         command = ["chroot", str(self.place / "root"), "env", f"--chdir={self.image.directory}", *self._confined,
@@ -147,7 +149,7 @@ class Service:
         return "\n".join(lines)
 
     def up(self, volumes: Path, log_file: Path) -> None:
-        """``volumes``: where the named ones are."""
+        """Start the service. ``volumes`` is the directory that contains the named volumes."""
         with log_file.open("ab") as log:
             self.process = subprocess.Popen(
                 ["ip", "netns", "exec", self.namespace, "unshare", "--mount", "sh", "-c", self._script(volumes)],
@@ -155,7 +157,7 @@ class Service:
             )  # fmt: skip
 
     def run(self, volumes: Path, log_file: Path) -> int:
-        """One that ends by itself: its exit code."""
+        """Run a one-shot service to completion and return its exit code."""
         self.up(volumes, log_file)
         assert self.process is not None
         code, self.process = self.process.wait(60), None
@@ -173,24 +175,29 @@ class Service:
             return process.wait()
         finally:
             with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # all processes of a container end with its first one
+                os.killpg(process.pid, signal.SIGKILL)  # A container's processes die with its main process.
 
     def exec(self, *command: str) -> tuple[int, str]:
-        """As ``docker compose exec``: the exit code and what is printed."""
+        """Run a command like ``docker compose exec``, and return its exit code and output."""
         assert self.process is not None
-        done = subprocess.run(
+        result = subprocess.run(
             ["nsenter", f"--target={self.process.pid}", "--mount", "--net", "--root", *self._confined, *command],
             env=self.environment, capture_output=True, text=True,
         )  # fmt: skip
-        return done.returncode, done.stdout + done.stderr
+        return result.returncode, result.stdout + result.stderr
 
 
-def _words(said: str | list[str]) -> list[str]:
-    return [word.replace("$$", "$") for word in (shlex.split(said) if isinstance(said, str) else said)]
+def _words(command: str | list[str]) -> list[str]:
+    """Split a compose command into arguments and unescape ``$$``."""
+    return [word.replace("$$", "$") for word in (shlex.split(command) if isinstance(command, str) else command)]
 
 
 class Composition:
-    """The services of one profile; "": those that ``docker compose up`` starts. ``text``: a compose file."""
+    """The services of one profile of a compose file.
+
+    The profile "" selects the services that ``docker compose up`` starts. ``text`` replaces the repository's compose
+    file.
+    """
 
     def __init__(self, folder: Path, profile: str, text: str = "") -> None:
         self.folder, self.volumes = folder, folder / "volumes"
@@ -198,9 +205,9 @@ class Composition:
         self.prefix = f"cv{os.getpid()}"
         self.image = Image((ROOT / "Dockerfile").read_text())
         compose = yaml.safe_load(text or (ROOT / "docker-compose.yml").read_text())
-        said = {name: each for name, each in compose["services"].items() if profile in each.get("profiles", [""])}
+        specs = {name: spec for name, spec in compose["services"].items() if profile in spec.get("profiles", [""])}
         self.services = {
-            name: Service(self, name, each, f"10.87.0.{number}") for number, (name, each) in enumerate(said.items(), 2)
+            name: Service(self, name, spec, f"10.87.0.{number}") for number, (name, spec) in enumerate(specs.items(), 2)
         }
         self._hosts = "127.0.0.1 localhost\n" + "".join(
             f"{service.address} {name}\n"
@@ -209,7 +216,7 @@ class Composition:
         )
 
     def network(self) -> None:
-        """A bridge in a namespace of its own, so that nothing of this machine's changes."""
+        """Connect the services to a bridge in a separate network namespace, leaving the host's network unchanged."""
         bridge = f"{self.prefix}-bridge"
         _ip("netns", "add", bridge)
         _ip("-n", bridge, "link", "add", "br0", "type", "bridge")
@@ -243,15 +250,20 @@ class Composition:
 
 
 def _ip(*arguments: str) -> None:
-    done = subprocess.run(["ip", *arguments], capture_output=True, text=True)
-    if done.returncode:
-        raise RuntimeError(f"ip {' '.join(arguments)}: {done.stderr}")
+    result = subprocess.run(["ip", *arguments], capture_output=True, text=True)
+    if result.returncode:
+        raise RuntimeError(f"ip {' '.join(arguments)}: {result.stderr}")
 
 
 def until(condition: Any, composition: Composition, seconds: float = 60.0) -> None:
+    """Wait until ``condition()`` is true. Raises AssertionError with the logs if a service exits or the wait times
+    out.
+    """
     deadline = time.monotonic() + seconds
     while not condition():
-        ended = any(each.process and each.process.poll() is not None for each in composition.services.values())
-        if ended or time.monotonic() > deadline:
+        exited = any(
+            service.process and service.process.poll() is not None for service in composition.services.values()
+        )
+        if exited or time.monotonic() > deadline:
             raise AssertionError(composition.logs())
         time.sleep(0.2)

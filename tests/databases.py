@@ -1,4 +1,4 @@
-"""Small database servers of the tests' own: each a process on loopback with its files in a temporary directory."""
+"""Small database servers for tests. Each is a process on loopback with its files in a temporary directory."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PASSWORD = "secret-of-the-database"
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """A running server. ``settings``: what a connection of the engine needs."""
+    """A running database server. ``settings`` is the connection configuration for the database engine."""
 
     home: Path
     settings: dict[str, Any]
@@ -33,7 +33,7 @@ class Database:
 
 @contextlib.contextmanager
 def running(argv: list[str], home: Path, port: int) -> Iterator[None]:
-    """A program that runs and listens on ``port``."""
+    """Start a process, wait until it listens on ``port``, and kill it on exit."""
     log = home / "log"
     with log.open("wb") as out:
         process = subprocess.Popen(
@@ -56,17 +56,20 @@ def running(argv: list[str], home: Path, port: int) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _home(program: str, package: str) -> Iterator[tuple[str, Path, int]]:
-    """The path of ``program``, a directory for its files, and a port. Raises FileNotFoundError without it."""
-    found = shutil.which(program)
-    if not found:
+    """Yield the path of the binary ``program``, a temporary directory and a free port.
+
+    Raises FileNotFoundError if the binary is not installed.
+    """
+    binary = shutil.which(program)
+    if not binary:
         raise FileNotFoundError(f"{program} is not installed (package {package})")
     with tempfile.TemporaryDirectory(prefix=f"caveau-{program}-") as name:
-        yield found, Path(name), free_port()
+        yield binary, Path(name), free_port()
 
 
 @contextlib.contextmanager
 def redis_server(*, cluster: bool = False) -> Iterator[Database]:
-    """Redis with the file ``users.acl``. The next port has TLS, with a certificate signed by ``ca.pem``."""
+    """Run Redis with the ACL file ``users.acl``. The next port serves TLS, with a certificate signed by ``ca.pem``."""
     with _home("redis-server", "redis-server") as (program, home, port):
         (home / "users.acl").write_text(f"user default on >{_PASSWORD} ~* &* +@all\n")
         pair = Authority(home).issue("server")
@@ -99,13 +102,16 @@ _QUERY = "auth_query = SELECT usename, passwd FROM pg_shadow WHERE usename = $1"
 
 @contextlib.contextmanager
 def pgbouncer(cluster: Cluster, users: dict[str, str] | None = None) -> Iterator[int]:
-    """PgBouncer in front of a PostgreSQL server; yields its port. It gives a client another connection to the server
-    for each transaction. ``users``: the only ones that it knows, with their passwords; None: it asks the server."""
+    """Run PgBouncer in transaction pooling mode in front of a PostgreSQL server, and yield its port.
+
+    ``users`` maps the only accepted user names to their passwords. If it is None, PgBouncer looks users up on the
+    server.
+    """
     with _home("pgbouncer", "pgbouncer") as (program, home, port):
         if not cluster.psql("SELECT 1 FROM pg_roles WHERE rolname = 'pooler'"):
             cluster.psql(f"CREATE ROLE pooler LOGIN SUPERUSER PASSWORD '{_PASSWORD}'")
-        known = {"pooler": _PASSWORD} if users is None else users
-        (home / "users.txt").write_text("".join(f'"{name}" "{password}"\n' for name, password in known.items()))
+        passwords = {"pooler": _PASSWORD} if users is None else users
+        (home / "users.txt").write_text("".join(f'"{name}" "{password}"\n' for name, password in passwords.items()))
         query = _QUERY if users is None else ""
         (home / "pgbouncer.ini").write_text(_PGBOUNCER.format(server=cluster.port, port=port, home=home, query=query))
         owner = cluster.directory.owner()  # PgBouncer refuses to run as root, too
@@ -136,8 +142,8 @@ def influxdb() -> Iterator[Database]:
     with _home("influxd", "influxdb") as (program, home, port):
         (home / "influxdb.conf").write_text(_INFLUXDB.format(home=home, port=port, admin=port + 1))
         with running([program, "-config", f"{home}/influxdb.conf"], home, port):
-            first = f"CREATE USER caveau WITH PASSWORD '{_PASSWORD}' WITH ALL PRIVILEGES"
-            urlopen(f"http://127.0.0.1:{port}/query", urlencode({"q": first}).encode()).close()
+            create_admin = f"CREATE USER caveau WITH PASSWORD '{_PASSWORD}' WITH ALL PRIVILEGES"
+            urlopen(f"http://127.0.0.1:{port}/query", urlencode({"q": create_admin}).encode()).close()
             yield Database(
                 home, {"host": "127.0.0.1", "port": port, "username": "caveau", "password": _PASSWORD, "tls": False}
             )
@@ -148,7 +154,7 @@ def mongodb() -> Iterator[Database]:
     with _home("mongod", "mongodb, from conda-forge") as (program, home, port):
         (home / "data").mkdir()
         with running([program, "--auth", "--bind_ip=127.0.0.1", f"--port={port}", f"--dbpath={home}/data"], home, port):
-            with pymongo.MongoClient("127.0.0.1", port) as client:  # without a user, it may create the first one
+            with pymongo.MongoClient("127.0.0.1", port) as client:  # The localhost exception allows the first user.
                 client.admin.command("createUser", "caveau", pwd=_PASSWORD, roles=["userAdminAnyDatabase"])
             url = f"mongodb://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{port}/"
             yield Database(home, {"connection_url": url, "username": "caveau", "password": _PASSWORD})

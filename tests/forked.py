@@ -1,7 +1,7 @@
-"""Starts ``caveau``, or one of its parts, as a copy of a process that has imported it already.
+"""Starts ``caveau``, or one of its parts, from a fork server that has already imported it.
 
-Importing takes three quarters of the processor time of a start, and the tests start hundreds of servers. A copy is a
-process like any other: it has its own memory, directory and environment, and can be killed.
+Imports take three quarters of the CPU time at startup, and the tests start hundreds of servers. A fork is an ordinary
+process: it has its own memory, working directory and environment, and can be killed.
 """
 
 from __future__ import annotations
@@ -33,22 +33,25 @@ _FORKING.set_forkserver_preload([
 
 
 def start_for_all() -> None:
-    """Start the process that is copied, for this process and those that are forked from it."""
+    """Start the fork server, to be shared by this process and the processes forked from it."""
     server = forkserver._forkserver
     server.ensure_running()
-    server.ensure_running = resource_tracker.ensure_running  # only the parent of a process can ask whether it runs
+    server.ensure_running = resource_tracker.ensure_running  # Only the parent can check that the server runs.
 
 
 def forked(function: Callable[..., object], *arguments: object) -> BaseProcess:
-    """Call a function in a new process. It must be in a module that can be imported."""
+    """Call ``function`` in a new process. The function must be defined in an importable module."""
     process = _FORKING.Process(target=function, args=arguments)
-    with patch.dict(sys.modules, __main__=ModuleType("__main__")):  # the copy would import this program again
+    with patch.dict(sys.modules, __main__=ModuleType("__main__")):  # Otherwise the child imports __main__ again.
         process.start()
     return process
 
 
 class Forked:
-    """Offers what tests need of ``subprocess.Popen``. ``out`` and ``log`` are files for its output and its errors."""
+    """A forked ``caveau`` process with a subset of the ``subprocess.Popen`` interface.
+
+    ``out`` and ``log`` are the files for its standard output and standard error.
+    """
 
     def __init__(self, arguments: list[str], out: Path, log: Path, cwd: Path, environment: Mapping[str, str]) -> None:
         self.args = ["caveau", *arguments]
@@ -71,7 +74,7 @@ class Forked:
 
     def send_signal(self, number: int) -> None:
         if self._process.exitcode is None:
-            with suppress(ProcessLookupError):  # its end is reported a moment later
+            with suppress(ProcessLookupError):  # It has exited, but that is not reported yet.
                 os.kill(self.pid, number)
 
     def terminate(self) -> None:
@@ -82,11 +85,11 @@ class Forked:
 
 
 def _run(arguments: list[str], out: Path, log: Path, cwd: Path, environment: dict[str, str]) -> None:
-    """What happens in the new process."""
-    for number, file in ((1, out), (2, log)):
-        opened = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-        os.dup2(opened, number)
-        os.close(opened)
+    """Redirect the output, set up the environment and run the CLI. This runs in the child process."""
+    for target_fd, file in ((1, out), (2, log)):
+        fd = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
+        os.dup2(fd, target_fd)
+        os.close(fd)
     os.chdir(cwd)
     os.environ.clear()
     os.environ.update(environment)

@@ -1,12 +1,12 @@
-"""Kills Caveau while it works on another system, such as a database or a directory.
+"""Helpers that kill Caveau while it works on an external system, such as a database or an LDAP directory.
 
 caveau = Caveau(tmp_path)
 with caveau.run():
     ...  # enable and configure the engine
-    answered = killed_amid(caveau, "database/creds/web", 1000)
+    leases = kill_during_requests(caveau, "database/creds/web", 1000)
 with caveau.run():
-    give_back(caveau, "database/creds/web", answered)
-...  # the other system has no user more than before
+    revoke_all_leases(caveau, "database/creds/web", leases)
+...  # the external system has no leftover users
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _AT_ONCE = 32
 
 
 class Caveau:
-    """A server whose data survives it."""
+    """A server process whose data persists across restarts. Calling it sends an API request."""
 
     def __init__(self, home: Path) -> None:
         self.home = home
@@ -38,6 +38,7 @@ class Caveau:
 
     @contextlib.contextmanager
     def run(self) -> Iterator[None]:
+        """Start the server, initialize it on first use, and unseal it."""
         with server_at(self.home, CAVEAU, CAVEAU_CONFIG) as server:
             self.address, self.pid = server.address, server.pid
             if not self.keys:
@@ -52,51 +53,57 @@ class Caveau:
     def __call__(self, method: str, path: str, **body: Any) -> Any:
         data = json.dumps(body).encode() if method not in ("GET", "LIST") else None
         request = urllib.request.Request(f"{self.address}/v1/{path}", data, self.headers, method=method)
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.loads(answer.read() or b"{}")
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return json.loads(response.read() or b"{}")
 
     def names(self, path: str) -> list[str]:
-        """The answer of a list; empty if there is nothing."""
+        """Return the keys of a LIST request, or an empty list on 404."""
         try:
-            found: list[str] = self("LIST", path)["data"]["keys"]
+            keys: list[str] = self("LIST", path)["data"]["keys"]
         except HTTPError as error:
             if error.code != 404:
                 raise
             return []
-        return found
+        return keys
 
     def kill(self) -> None:
         os.kill(self.pid, signal.SIGKILL)
 
 
 def killed_amid(caveau: Caveau, path: str, count: int, method: str = "GET") -> list[str]:
-    """Request ``count`` credentials at once, and kill the server when half of them are answered. Returns the ids of
-    their leases."""
+    """Request ``count`` credentials concurrently, and kill the server after half of the responses.
+
+    Returns the lease IDs that were received.
+    """
     leases = list[str]()
 
     async def request(session: aiohttp.ClientSession) -> None:
         with contextlib.suppress(aiohttp.ClientError, OSError):  # the server is dead
-            async with session.request(method, f"{caveau.address}/v1/{path}") as answer:
-                found = await answer.json()
-            assert answer.status == 200, found
-            leases.append(found["lease_id"])
+            async with session.request(method, f"{caveau.address}/v1/{path}") as response:
+                body = await response.json()
+            assert response.status == 200, body
+            leases.append(body["lease_id"])
             if len(leases) == count // 2:
                 caveau.kill()
 
-    async def all_at_once() -> None:
-        # The last request thus waits for an answer to another one, and the server dies before it can answer them all.
+    async def request_all() -> None:
+        # With this connection limit, the last request waits for an earlier response, so the server dies before it can
+        # respond to all of them.
         async with _client(caveau, count // 2) as session, asyncio.TaskGroup() as group:
             for _ in range(count):
                 group.create_task(request(session))
 
-    asyncio.run(all_at_once())
+    asyncio.run(request_all())
     assert count // 2 <= len(leases) < count
     return leases
 
 
 def give_back(caveau: Caveau, path: str, leases: Iterable[str]) -> int:
-    """Revoke leases, and wait until the server has undone what was left unfinished. Returns the number of leases whose
-    answers were lost: they are revoked too, since nobody knows their credentials."""
+    """Revoke ``leases``, and wait until the server has rolled back all unfinished operations.
+
+    Leases whose responses were lost are revoked too, since no client has their credentials. Returns the number of those
+    leases.
+    """
     asyncio.run(_revoke(caveau, leases))
     lost = [f"{path}/{name}" for name in caveau.names(f"sys/leases/lookup/{path}")]
     asyncio.run(_revoke(caveau, lost))
@@ -108,16 +115,16 @@ async def _revoke(caveau: Caveau, leases: Iterable[str]) -> None:
     async with _client(caveau, _AT_ONCE) as session, asyncio.TaskGroup() as group:
 
         async def revoke(lease: str) -> None:
-            async with session.put(f"{caveau.address}/v1/sys/leases/revoke", json={"lease_id": lease}) as answer:
-                assert answer.status == 204, await answer.text()
+            async with session.put(f"{caveau.address}/v1/sys/leases/revoke", json={"lease_id": lease}) as response:
+                assert response.status == 204, await response.text()
 
         for lease in leases:
             group.create_task(revoke(lease))
 
 
 @contextlib.asynccontextmanager
-async def _client(caveau: Caveau, at_once: int) -> AsyncIterator[aiohttp.ClientSession]:
+async def _client(caveau: Caveau, max_connections: int) -> AsyncIterator[aiohttp.ClientSession]:
     timeout = aiohttp.ClientTimeout(total=300)
-    connector = aiohttp.TCPConnector(limit=at_once)
+    connector = aiohttp.TCPConnector(limit=max_connections)
     async with aiohttp.ClientSession(headers=caveau.headers, timeout=timeout, connector=connector) as session:
         yield session

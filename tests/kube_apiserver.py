@@ -1,7 +1,7 @@
-"""A real Kubernetes without machines: API server, store, and garbage collector.
+"""A real Kubernetes control plane without nodes: API server, etcd and garbage collector.
 
-Caveau has a service account with the rights in docs/kubernetes-secrets.md. The namespace ``shop`` has the service
-account ``web`` and the role ``list-pods``, and ``test`` is empty.
+Caveau has a service account with the permissions in docs/kubernetes-secrets.md. The namespace ``shop`` has the service
+account ``web`` and the role ``list-pods``. The namespace ``test`` is empty.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager")
 
 
 class Cluster:
-    """``address``: the URL of its API server. ``ca``: what its certificate is trusted by (PEM)."""
+    """A client for the cluster. ``address`` is the URL of the API server, and ``ca`` is its CA certificate in PEM."""
 
     def __init__(self, address: str, ca: str) -> None:
         self.address, self.ca = address, ca
@@ -46,18 +46,18 @@ class Cluster:
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.address + path, data, headers, method=method)
-        with urllib.request.urlopen(request, timeout=30, context=self._context) as answer:
-            content: bytes = answer.read()
+        with urllib.request.urlopen(request, timeout=30, context=self._context) as response:
+            content: bytes = response.read()
         return content
 
     def token(self, namespace: str, account: str) -> str:
-        """A new token of a service account."""
+        """Create a token for a service account."""
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
-        made: str = self("POST", path, {"spec": {}})["status"]["token"]
-        return made
+        token: str = self("POST", path, {"spec": {}})["status"]["token"]
+        return token
 
     def status(self, path: str, token: str) -> int:
-        """The status of the answer to a GET request."""
+        """Send a GET request and return the response status."""
         try:
             self("GET", path, token=token)
         except HTTPError as error:
@@ -73,7 +73,7 @@ class Cluster:
 
 @contextlib.contextmanager
 def kube_apiserver() -> Iterator[Cluster]:
-    """Raises FileNotFoundError if one of the programs is not installed."""
+    """Run the control plane. Raises FileNotFoundError if one of its binaries is not installed."""
     if missing := [program for program in _PROGRAMS if shutil.which(program) is None]:
         raise FileNotFoundError(", ".join(f"{program} is not installed" for program in missing))
     with tempfile.TemporaryDirectory(prefix="caveau-kubernetes-") as name, contextlib.ExitStack() as stack:
@@ -119,6 +119,7 @@ def kube_apiserver() -> Iterator[Cluster]:
 
 
 def _furnish(cluster: Cluster) -> None:
+    """Create the namespaces, service accounts and roles that the tests use."""
     core, rbac = "/api/v1/namespaces", "/apis/rbac.authorization.k8s.io/v1"
     for name, labels in {"caveau": {}, "shop": {"team": "shop"}, "test": {}}.items():
         cluster("POST", core, {"metadata": {"name": name, "labels": labels}})
@@ -126,6 +127,6 @@ def _furnish(cluster: Cluster) -> None:
         cluster("POST", f"{core}/{namespace}/serviceaccounts", {"metadata": {"name": name}})
     rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}]
     cluster("POST", f"{rbac}/namespaces/shop/roles", {"metadata": {"name": "list-pods"}, "rules": rules})
-    for each in manifests(_PAGE):
-        if each["kind"].startswith("Cluster"):
-            cluster("POST", f"{rbac}/{each['kind'].lower()}s", each)
+    for manifest in manifests(_PAGE):
+        if manifest["kind"].startswith("Cluster"):
+            cluster("POST", f"{rbac}/{manifest['kind'].lower()}s", manifest)

@@ -1,4 +1,4 @@
-"""Logging as it was before a test, because commands and servers change it for the whole process."""
+"""Restores the logging configuration after a test, because commands and servers change it for the whole process."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def logging_restored() -> Iterator[None]:
     root = logging.getLogger()
     before, raises, level = list(root.handlers), logging.raiseExceptions, log_levels.of_server()
     yield
-    for handler in [each for each in root.handlers if each not in before]:
+    for handler in [candidate for candidate in root.handlers if candidate not in before]:
         root.removeHandler(handler)
         handler.close()
     log_levels.set_server(level)

@@ -1,4 +1,4 @@
-"""A MariaDB server of the tests' own, or MySQL if it is there, in a temporary directory, on loopback."""
+"""A MariaDB server for tests (or MySQL, if that is installed), on loopback and in a temporary directory."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _PASSWORD = "secret-of-the-database"
 
 @dataclass(frozen=True, slots=True)
 class MariaDb:
-    """``authority``: the CA of the server's certificate, and of those of its users."""
+    """A running server. ``authority`` is the CA that issues the server and client certificates."""
 
     port: int
     authority: Authority
@@ -31,37 +31,39 @@ class MariaDb:
 
     @property
     def settings(self) -> dict[str, str]:
-        """What a connection of the engine needs."""
+        """The connection configuration for the database engine."""
         url = f"{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{self.port})/"
         return {"connection_url": url, "username": "caveau", "password": _PASSWORD}
 
     def connect(
         self, user: str = "caveau", password: str = _PASSWORD, tls: ssl.SSLContext | None = None
     ) -> pymysql.Connection[Any]:
-        """Raises pymysql.OperationalError."""
+        """Open a connection. Raises pymysql.OperationalError on failure."""
         return pymysql.connect(host="127.0.0.1", port=self.port, user=user, password=password, ssl=tls)
 
     def login(self, *user: Any) -> None:
-        """Raises pymysql.OperationalError."""
+        """Connect with the arguments of ``connect``, then disconnect. Raises pymysql.OperationalError on failure."""
         self.connect(*user).close()
 
 
 @contextlib.contextmanager
 def mariadb() -> Iterator[MariaDb]:
-    """A server that runs. Raises FileNotFoundError without MariaDB."""
-    program = shutil.which("mysqld", path=f"{os.environ['PATH']}:/usr/sbin:/usr/local/sbin")
-    is_mysql = bool(program) and Path(program).resolve().name == "mysqld"  # which is a link in MariaDB's package
-    install = program if is_mysql else shutil.which("mariadb-install-db")
-    if not program or not install or not shutil.which("my_print_defaults"):  # which the second package has
+    """Run a server. Raises FileNotFoundError if MariaDB is not installed."""
+    binary = shutil.which("mysqld", path=f"{os.environ['PATH']}:/usr/sbin:/usr/local/sbin")
+    is_mysql = bool(binary) and Path(binary).resolve().name == "mysqld"  # MariaDB installs it as a symlink.
+    install = binary if is_mysql else shutil.which("mariadb-install-db")
+    if not binary or not install or not shutil.which("my_print_defaults"):  # It is in a separate package.
         raise FileNotFoundError("mariadb-install-db is not installed, or my_print_defaults is not installed")
     with tempfile.TemporaryDirectory(prefix="caveau-mariadb-") as name:
         home, server = Path(name), MariaDb(free_port(), Authority(Path(name)), is_mysql)
-        own = server.authority.issue("server")
+        server_cert = server.authority.issue("server")
         # A server that starts deletes the temporary tables in its tmpdir, including those of another server.
-        small = ["--user=root", f"--datadir={home}/data", f"--tmpdir={home}"]
-        small += ["--mysqlx=OFF"] if is_mysql else ["--innodb-log-file-size=4M"]
-        new = ["--initialize-insecure"] if is_mysql else ["--skip-test-db", "--auth-root-authentication-method=normal"]
-        installed = subprocess.run([install, "--no-defaults", *small, *new], capture_output=True, text=True)
+        options = ["--user=root", f"--datadir={home}/data", f"--tmpdir={home}"]
+        options += ["--mysqlx=OFF"] if is_mysql else ["--innodb-log-file-size=4M"]
+        init_options = (
+            ["--initialize-insecure"] if is_mysql else ["--skip-test-db", "--auth-root-authentication-method=normal"]
+        )
+        installed = subprocess.run([install, "--no-defaults", *options, *init_options], capture_output=True, text=True)
         if installed.returncode:
             raise RuntimeError(f"MariaDB could not create its data directory:\n{installed.stdout}{installed.stderr}")
         (home / "init.sql").write_text(
@@ -70,9 +72,9 @@ def mariadb() -> Iterator[MariaDb]:
         log = home / "log"
         with log.open("wb") as out:
             process = subprocess.Popen(
-                [program, "--no-defaults", *small, f"--port={server.port}", "--bind-address=127.0.0.1",
+                [binary, "--no-defaults", *options, f"--port={server.port}", "--bind-address=127.0.0.1",
                  f"--socket={home}/socket", f"--pid-file={home}/pid", f"--init-file={home}/init.sql",
-                 f"--ssl-ca={server.authority.pem}", f"--ssl-cert={own.cert}", f"--ssl-key={own.key}",
+                 f"--ssl-ca={server.authority.pem}", f"--ssl-cert={server_cert.cert}", f"--ssl-key={server_cert.key}",
                  "--skip-name-resolve", "--innodb-buffer-pool-size=16M", "--innodb-flush-log-at-trx-commit=0"],
                 stdout=out, stderr=out, stdin=subprocess.DEVNULL,
             )  # fmt: skip

@@ -1,15 +1,15 @@
-"""Tests of clients also run on OpenBao and on Vault, which proves that they tell the truth. The answers of a release
-stay, so once is enough.
+"""Runs the client tests against OpenBao and Vault too, to verify that they expect the right behaviour.
 
-``openbao.json`` and ``vault.json`` name the release, and the files whose tests have passed with it. They run there
-again when the release has changed, or their file, or a file beside it from which it imports something. To record that
-they pass:
+The responses of a release never change, so one passing run is enough. ``openbao.json`` and ``vault.json`` record the
+release and the files whose tests passed with it. Those tests run again when the release, their file, or a sibling
+module that it imports has changed. To record a passing run:
 
     OPENBAO_RECORD=1 scripts/test -m openbao
     VAULT_RECORD=1 scripts/test -m vault tests/clients
 
-Tests in which Caveau's own programs are clients of OpenBao always run. Unless their parameters tell, they are marked
-``own_client``. Tests of what Vault has not, or only in its Enterprise edition, are marked ``not_vault``.
+Tests in which Caveau's own commands are clients of OpenBao always run. Unless their parameters show this, they are
+marked ``own_client``. Tests of features that Vault lacks, or has only in its Enterprise edition, are marked
+``not_vault``.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ AND_VAULT = (*PRODUCTS, pytest.param("vault", marks=(pytest.mark.peer, pytest.ma
 
 
 class Proven:
-    """A plugin that leaves out what is proven, and records what passes. ``marker``: openbao or vault."""
+    """A pytest plugin that deselects tests that already passed with this release, and records new passes.
+
+    ``marker`` is "openbao" or "vault".
+    """
 
     def __init__(self, marker: str, release: str) -> None:
         self.marker, self.release = marker, release
@@ -39,7 +42,7 @@ class Proven:
         self.tests: dict[Path, set[str]] = {}
         self.passed: set[str] = set()
 
-    @pytest.hookimpl(tryfirst=True)  # before some are left out for another reason
+    @pytest.hookimpl(tryfirst=True)  # before other plugins deselect tests
     def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
         names = set()
         for item in items:
@@ -48,11 +51,11 @@ class Proven:
                     names.add(item.nodeid)
                 else:
                     self.tests.setdefault(item.path, set()).add(item.nodeid)
-        known = {} if self.recording else self.proven.get(self.release, {})
-        proven = {path for path in self.tests if known.get(_name(path)) == digest(path)}
+        digests = {} if self.recording else self.proven.get(self.release, {})
+        proven = {path for path in self.tests if digests.get(_name(path)) == digest(path)}
         names |= {name for path in proven for name in self.tests[path]}
-        if left_out := [item for item in items if item.nodeid in names]:
-            config.hook.pytest_deselected(items=left_out)
+        if deselected := [item for item in items if item.nodeid in names]:
+            config.hook.pytest_deselected(items=deselected)
             items[:] = [item for item in items if item.nodeid not in names]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -64,8 +67,8 @@ class Proven:
             return
         files = self.proven.get(self.release, {})
         files |= {_name(path): digest(path) for path, tests in self.tests.items() if tests <= self.passed}
-        there = {name: found for name, found in sorted(files.items()) if (FOLDER / name).exists()}
-        self.record.write_text(json.dumps({self.release: there}, indent=2) + "\n")
+        existing = {name: file_digest for name, file_digest in sorted(files.items()) if (FOLDER / name).exists()}
+        self.record.write_text(json.dumps({self.release: existing}, indent=2) + "\n")
 
 
 def _has_own_client(item: pytest.Item) -> bool:
@@ -79,7 +82,7 @@ def _name(path: Path) -> str:
 
 @cache
 def digest(path: Path) -> str:
-    """Of a file with tests, and of those beside it from which it imports something."""
+    """Return a hash of a test file and of the sibling modules that it imports."""
     text = path.read_text()
     names = re.findall(r"^from \.(\w+) import", text, re.M) + re.findall(r"^from \. import (\w+)$", text, re.M)
     texts = [text, *((path.parent / f"{name}.py").read_text() for name in sorted(names))]

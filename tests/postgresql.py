@@ -1,4 +1,4 @@
-"""A PostgreSQL server of the tests' own, in a temporary directory, on loopback."""
+"""A PostgreSQL server for tests, on loopback and in a temporary directory."""
 
 from __future__ import annotations
 
@@ -20,32 +20,33 @@ _numbers = count()
 
 
 def programs() -> Path | None:
-    """Where ``initdb`` and ``pg_ctl`` are; Debian keeps them out of the way."""
-    if found := shutil.which("initdb"):
-        return Path(found).resolve().parent
-    places = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
-    return next((place for place in places if (place / "initdb").exists()), None)
+    """Return the directory of ``initdb`` and ``pg_ctl``, or None. Debian does not put them on the PATH."""
+    if initdb := shutil.which("initdb"):
+        return Path(initdb).resolve().parent
+    candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
+    return next((directory for directory in candidates if (directory / "initdb").exists()), None)
 
 
 class Cluster:
-    """One server, and its databases."""
+    """One PostgreSQL server and its databases."""
 
     def __init__(self, binaries: Path, directory: Path) -> None:
         self._binaries = binaries
         self.directory = directory
         self.port = free_port()
-        self.namespace = ""  # of the network, if it is not this process's
+        self.namespace = ""  # the network namespace, if it differs from this process's
         self._user = None  # PostgreSQL refuses to run as root
         if os.geteuid() == 0:
             self._user = next(name for name in ("postgres", "nobody") if _there(name))
             shutil.chown(directory, self._user)
 
     def run(self, program: str, *arguments: str, check: bool = True) -> str:
+        """Run a PostgreSQL binary and return its output."""
         argv, user = [str(self._binaries / program), *arguments], self._user
-        if self.namespace:  # only root may go there
+        if self.namespace:  # Only root can enter a network namespace.
             argv = ["ip", "netns", "exec", self.namespace, "runuser", "-u", str(user), "--", *argv]
             user = None
-        done = subprocess.run(
+        result = subprocess.run(
             argv,
             user=user,
             cwd=self.directory,
@@ -55,10 +56,11 @@ class Cluster:
             stderr=subprocess.STDOUT,
             text=True,
         )
-        assert not check or not done.returncode, done.stdout
-        return done.stdout
+        assert not check or not result.returncode, result.stdout
+        return result.stdout
 
     def create(self) -> None:
+        """Initialize and configure the data directory."""
         password = self.directory / "password"
         password.write_text(_PASSWORD)
         if self._user:
@@ -71,22 +73,22 @@ class Cluster:
             file.write("host all all samenet scram-sha-256\n")
 
     def start(self, address: str = "127.0.0.1") -> None:
-        """``address``: to listen on."""
+        """Start the server, listening on ``address``."""
         log, options = str(self.directory / "log"), f"-c listen_addresses={address}"
         self.run("pg_ctl", "-D", "data", "-w", "-l", log, "start", "-o", options)
 
     def stop(self, mode: str = "fast") -> None:
-        """``immediate`` is a crash: it recovers when it starts again."""
+        """Stop the server. The mode ``immediate`` simulates a crash, from which it recovers on the next start."""
         self.run("pg_ctl", "-D", "data", "-w", "-m", mode, "stop", check=False)
 
     def psql(self, sql: str, database: str = "postgres") -> str:
-        """What it prints, bare."""
+        """Run ``sql`` and return the unformatted output."""
         return self.run("psql", *self._address(database), "-v", "ON_ERROR_STOP=1", "-XAtc", sql).strip()
 
     def dump(self, database: str) -> str:
-        """All that is in a database, as what ``load`` takes."""
+        """Return an SQL dump of a database, in the form that ``load`` accepts."""
         lines = self.run("pg_dump", *self._address(database), "--no-owner").splitlines(keepends=True)
-        return "".join(line for line in lines if not re.match(r"\\(un)?restrict ", line))  # older ones do not know them
+        return "".join(line for line in lines if not re.match(r"\\(un)?restrict ", line))  # unknown to older psql
 
     def load(self, database: str, dump: str) -> None:
         file = self.directory / f"{database}.sql"
@@ -100,7 +102,7 @@ class Cluster:
         return f"postgres://{user}:{password}@{host}:{self.port}/{database}"
 
     def database(self) -> str:
-        """The name of a new database."""
+        """Create a database and return its name."""
         name = f"d{next(_numbers)}"
         self.psql(f"CREATE DATABASE {name}")
         return name
@@ -108,19 +110,22 @@ class Cluster:
 
 @contextlib.contextmanager
 def cluster(place: str | None = None) -> Iterator[Cluster]:
-    """A server that runs; its files are in a new folder in ``place``. Raises FileNotFoundError without PostgreSQL."""
+    """Run a server with its files in a new directory under ``place``.
+
+    Raises FileNotFoundError if PostgreSQL is not installed.
+    """
     binaries = programs()
     if binaries is None:
         raise FileNotFoundError("postgres is not installed")
     directory = Path(tempfile.mkdtemp(prefix="caveau-postgresql-", dir=place))
     try:
-        one = Cluster(binaries, directory)
-        one.create()
-        one.start()
+        server = Cluster(binaries, directory)
+        server.create()
+        server.start()
         try:
-            yield one
+            yield server
         finally:
-            one.stop("immediate")
+            server.stop("immediate")
     finally:
         shutil.rmtree(directory, ignore_errors=True)
 

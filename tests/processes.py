@@ -1,6 +1,6 @@
-"""Runs the tests in several processes (``-n 4``), which are copies of the one that has collected them.
+"""Runs the tests in several worker processes (``-n 4``), forked from the process that collected them.
 
-pytest-xdist collects them in each process, which takes a tenth of the time of the whole run.
+pytest-xdist collects the tests again in every worker, which takes a tenth of the total run time.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _FREE, _ENDED = "free", "ended"
 
 @dataclass
 class _Copy:
-    """A process. ``group``: the tests that it still has to run, by their place among all."""
+    """A worker process. ``group`` holds the indexes of the tests that it still has to run."""
 
     number: int
     process: BaseProcess
@@ -36,8 +36,11 @@ class _Copy:
 
 
 class Processes:
-    """A plugin for the first process. It runs no test itself, but gives each of ``count`` others a group of tests, and
-    another one when they have run. ``grouped`` returns the groups, in the order in which they start."""
+    """A pytest plugin for the controller process, which runs no tests itself.
+
+    It hands each of ``count`` workers a group of tests, and another group when that is finished. ``grouped`` returns
+    the groups in the order in which they start.
+    """
 
     def __init__(self, count: int, grouped: Callable[[list[pytest.Item]], list[list[int]]]) -> None:
         self._count, self._grouped = count, grouped
@@ -46,14 +49,14 @@ class Processes:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection(self, session: pytest.Session) -> None:
-        """Let other processors do what all processes need, because only one of them can collect the tests."""
+        """Start the fork server and precompile the tests on other cores, since collection uses only one."""
         start_for_all()
         _COPYING.Process(target=compile_from_the_last, args=(session.config, Path(__file__).parent)).start()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> bool | None:
         if session.testsfailed or session.config.option.collectonly:
-            return None  # as without this plugin
+            return None  # Fall back to the default behaviour.
         session.config._tmp_path_factory.getbasetemp()  # type: ignore[attr-defined]  # the same for all
         self._groups.extend(self._grouped(session.items))
         try:
@@ -65,9 +68,9 @@ class Processes:
                     self._receive(session, pipe)
         finally:
             for pipe in self._copies:
-                pipe.close()  # so that the process ends after its current test
-            for copy in self._copies.values():
-                copy.process.join()
+                pipe.close()  # The worker exits after its current test.
+            for worker in self._copies.values():
+                worker.process.join()
         return True
 
     def _start(self, session: pytest.Session, number: int) -> None:
@@ -79,20 +82,20 @@ class Processes:
         self._copies[ours] = _Copy(number, process)
 
     def _receive(self, session: pytest.Session, pipe: Connection) -> None:
-        """What a process says: the reports of a test, or that it needs another group."""
-        copy, hook = self._copies[pipe], session.config.hook
+        """Handle a message from a worker: the reports of a test, a request for another group, or EOF."""
+        worker, hook = self._copies[pipe], session.config.hook
         try:
-            said = pipe.recv()
+            message = pipe.recv()
         except (EOFError, ConnectionResetError):
-            said = _ENDED
-        if said == _ENDED:
+            message = _ENDED
+        if message == _ENDED:
             self._ended(session, pipe)
-        elif said == _FREE:
-            copy.group.extend(self._groups.popleft() if self._groups else [])
-            pipe.send(list(copy.group))
+        elif message == _FREE:
+            worker.group.extend(self._groups.popleft() if self._groups else [])
+            pipe.send(list(worker.group))
         else:
-            copy.group.popleft()
-            for data in said:
+            worker.group.popleft()
+            for data in message:
                 self._log(session, hook.pytest_report_from_serializable(config=session.config, data=data))
 
     def _log(self, session: pytest.Session, report: pytest.TestReport) -> None:
@@ -101,32 +104,32 @@ class Processes:
             raise session.Failed(session.shouldfail)
 
     def _ended(self, session: pytest.Session, pipe: Connection) -> None:
-        """If a process has crashed, the test that it ran has failed, and a new one runs the others."""
-        copy = self._copies.pop(pipe)
+        """Clean up after a worker exits. If it crashed, fail its current test and start a new worker for the rest."""
+        worker = self._copies.pop(pipe)
         pipe.close()
-        copy.process.join()
-        if not (copy.group or copy.process.exitcode):
+        worker.process.join()
+        if not (worker.group or worker.process.exitcode):
             return
-        problem = f"the process of the tests ended, with exit code {copy.process.exitcode}"
+        problem = f"the process of the tests ended, with exit code {worker.process.exitcode}"
         nodeid, location = "the end of a process", ("", None, "")
-        if copy.group:
-            item = session.items[copy.group.popleft()]
+        if worker.group:
+            item = session.items[worker.group.popleft()]
             nodeid, location = item.nodeid, item.location
-            if copy.group:
-                self._groups.appendleft(list(copy.group))
-            self._start(session, copy.number)
+            if worker.group:
+                self._groups.appendleft(list(worker.group))
+            self._start(session, worker.number)
         self._log(session, pytest.TestReport(nodeid, location, {}, "failed", problem, "call"))
 
 
 def _run(session: pytest.Session, pipe: Connection, inherited: list[Connection], number: int, count: int) -> None:
-    """What happens in each process."""
+    """Run groups of tests until the controller has none left. This runs in each worker process."""
     for other in inherited:
-        other.close()  # else nobody would notice the end of their processes
+        other.close()  # Otherwise the other workers would never see EOF.
     os.environ |= {"TEST_PROCESS": str(number), "TEST_PROCESSES": str(count)}
     config: Any = session.config
     config._tmp_path_factory._basetemp = config._tmp_path_factory.mktemp("p")
     capture = config.pluginmanager.get_plugin("capturemanager")
-    capture.stop_global_capturing()  # into a file that all processes would share
+    capture.stop_global_capturing()  # The capture file would be shared by all workers.
     capture.start_global_capturing()
     capture.suspend_global_capture()
     terminal = config.get_terminal_writer()
@@ -135,10 +138,10 @@ def _run(session: pytest.Session, pipe: Connection, inherited: list[Connection],
     config.pluginmanager.register(_Reporter(config, pipe))
     with suppress(EOFError, ConnectionError, KeyboardInterrupt):
         while group := _next_group(pipe):
-            items = [session.items[place] for place in group]
-            # After the last one, only the fixtures of the session stay.
-            for item, following in zip(items, [*items[1:], session], strict=True):
-                config.hook.pytest_runtest_protocol(item=item, nextitem=following)
+            items = [session.items[index] for index in group]
+            # Only session-scoped fixtures outlive the last test of a group.
+            for item, next_item in zip(items, [*items[1:], session], strict=True):
+                config.hook.pytest_runtest_protocol(item=item, nextitem=next_item)
     end_fixtures(session)
 
 
@@ -149,7 +152,7 @@ def _next_group(pipe: Connection) -> list[int]:
 
 
 class _Reporter:
-    """Sends the reports of a test when it is over."""
+    """A pytest plugin that sends the reports of each finished test to the controller."""
 
     def __init__(self, config: pytest.Config, pipe: Connection) -> None:
         self._config, self._pipe = config, pipe

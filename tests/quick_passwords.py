@@ -1,7 +1,6 @@
-"""Imported by the tests, and by the servers that they start: passwords are hashed at the lowest cost that OpenBao
-accepts.
+"""Lowers the bcrypt cost to the minimum that OpenBao accepts. The tests and the servers they start import this.
 
-Otherwise, the 60 ms for each login are most of the time of many tests.
+Otherwise the 60 ms per login would dominate the run time of many tests.
 """
 
 from __future__ import annotations

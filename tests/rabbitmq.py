@@ -1,4 +1,4 @@
-"""A RabbitMQ node of the tests' own, on loopback. It takes long to start, so all tests share it."""
+"""A RabbitMQ node for tests, on loopback. It is slow to start, so all tests share it."""
 
 from __future__ import annotations
 
@@ -24,30 +24,30 @@ ROOT, PASSWORD = "admin", "first"
 
 @dataclass(frozen=True, slots=True)
 class RabbitMq:
-    """A running node. ``uri``: that of its management API."""
+    """A running node. ``uri`` is the address of its management API."""
 
     uri: str
 
     def __call__(self, method: str, path: str, body: Any = None, user: str = ROOT, password: str = PASSWORD) -> Any:
-        """The answer to a request. Raises HTTPError."""
-        login = base64.b64encode(f"{user}:{password}".encode()).decode()
-        headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
+        """Send a management API request and return the decoded response. Raises HTTPError on an error status."""
+        credentials = base64.b64encode(f"{user}:{password}".encode()).decode()
+        headers = {"Authorization": f"Basic {credentials}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(f"{self.uri}/api/{path}", data, headers, method=method)
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.loads(answer.read() or b"null")
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return json.loads(response.read() or b"null")
 
     def users(self) -> list[str]:
-        """The users, without those that tests have made themselves."""
+        """Return the user names, except for the administrators that tests created themselves."""
         names = [user["name"] for user in self("GET", "users?columns=name")]
         return sorted(name for name in names if not name.startswith("admin"))
 
     def admin(self, name: str, password: str = PASSWORD, tags: str = "administrator") -> None:
-        """Create a user, whose name begins with ``admin``."""
+        """Create an administrator. ``name`` must start with ``admin``."""
         self("PUT", f"users/{quote(name, safe='')}", {"password": password, "tags": tags})
 
     def login(self, user: str, password: str) -> bool:
-        """Whether a password is right."""
+        """Return whether the password is correct."""
         try:
             self("GET", "whoami", user=user, password=password)
         except HTTPError as error:
@@ -56,14 +56,14 @@ class RabbitMq:
 
 
 def _program() -> Path:
-    """The script that starts a node. The one that Debian has in sbin leaves out the environment."""
-    found = Path(shutil.which("rabbitmq-server") or "/usr/sbin/rabbitmq-server")
-    return Path("/usr/lib/rabbitmq/bin/rabbitmq-server") if "sbin" in found.parts else found
+    """Return the script that starts a node, avoiding Debian's wrapper in sbin, which drops the environment."""
+    script = Path(shutil.which("rabbitmq-server") or "/usr/sbin/rabbitmq-server")
+    return Path("/usr/lib/rabbitmq/bin/rabbitmq-server") if "sbin" in script.parts else script
 
 
 @contextlib.contextmanager
 def rabbitmq_node() -> Iterator[RabbitMq]:
-    """A node that runs. Raises FileNotFoundError without RabbitMQ."""
+    """Run a node. Raises FileNotFoundError if RabbitMQ is not installed."""
     epmd, program = shutil.which("epmd"), _program()
     if not epmd or not program.exists():
         raise FileNotFoundError("rabbitmq-server is not installed")
@@ -89,7 +89,7 @@ def rabbitmq_node() -> Iterator[RabbitMq]:
             "RABBITMQ_NODENAME": "caveau@localhost",
             "RABBITMQ_PID_FILE": str(home / "pid"),
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +S 1 +sbwt none",
-            "detached": "true",  # the script becomes the server, and does not wait for it
+            "detached": "true",  # The script then execs the server instead of waiting for it.
         }
         log = home / "out"
         stack.enter_context(_running([epmd, "-address", "127.0.0.1", "-port", str(internal)], log, environment))

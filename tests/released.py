@@ -23,12 +23,12 @@ OLDEST = next(iter(RELEASES))
 def unpack(folder: Path, release: str = OLDEST) -> list[str]:
     """Unpack a release into ``folder``, and return the command that runs it. Skips the test if the history lacks it."""
     commit = RELEASES[release]
-    done = subprocess.run(
+    result = subprocess.run(
         ["git", "archive", "--prefix=caveau/", commit], cwd=Path(__file__).parents[1], capture_output=True, check=False
     )
-    if done.returncode:
-        pytest.skip(f"this clone lacks the released version: {done.stderr.decode().strip()}")
-    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as tar:
+    if result.returncode:
+        pytest.skip(f"this clone lacks the released version: {result.stderr.decode().strip()}")
+    with tarfile.open(fileobj=io.BytesIO(result.stdout)) as tar:
         tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 has none
         tar.extractall(folder)
     _install(folder, commit)
@@ -36,16 +36,16 @@ def unpack(folder: Path, release: str = OLDEST) -> list[str]:
 
 
 def python(folder: Path) -> list[str]:
-    """The command of an interpreter that imports the release in ``folder``."""
+    """Return the command for a Python interpreter that imports the release in ``folder``."""
     return ["/usr/bin/env", f"PYTHONPATH={folder}", sys.executable]
 
 
 def _install(folder: Path, commit: str) -> None:
-    """Describe its plugins, as pip does: otherwise it would find those of the present version."""
-    about = folder / "caveau-0.1.0.dist-info"
-    about.mkdir()
-    (about / "METADATA").write_text(f"Metadata-Version: 2.1\nName: caveau\nVersion: 0.1.0+g{commit[:8]}\n")
-    points = configparser.ConfigParser(delimiters=["="])
-    points.read_dict(tomllib.loads((folder / "caveau" / "pyproject.toml").read_text())["project"]["entry-points"])
-    with (about / "entry_points.txt").open("w") as file:
-        points.write(file)
+    """Write the release's package metadata as pip would, so that it does not load the current version's plugins."""
+    dist_info = folder / "caveau-0.1.0.dist-info"
+    dist_info.mkdir()
+    (dist_info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: caveau\nVersion: 0.1.0+g{commit[:8]}\n")
+    entry_points = configparser.ConfigParser(delimiters=["="])
+    entry_points.read_dict(tomllib.loads((folder / "caveau" / "pyproject.toml").read_text())["project"]["entry-points"])
+    with (dist_info / "entry_points.txt").open("w") as file:
+        entry_points.write(file)

@@ -1,4 +1,4 @@
-"""RSA keys for all tests that do not need new ones: making one takes a tenth of a second."""
+"""Shared RSA keys for tests that do not need fresh ones. Generating a key takes a tenth of a second."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures for how long the event loop is busy with one step, while no other request can be answered."""
+"""Measures how long a single callback blocks the event loop, during which no other request can be served."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, contextmanager
 
 
 class Steps:
-    """``longest`` is in seconds of processor time, so that it does not depend on what else the machine does."""
+    """The longest event loop step so far. ``longest`` is in CPU seconds, so it does not depend on machine load."""
 
     def __init__(self) -> None:
         self.longest = 0.0
@@ -21,13 +21,13 @@ class Steps:
             self.longest, self.what = seconds, repr(handle)
 
     def check(self, seconds: float = 0.05) -> None:
-        """Fail if a step took longer than this. 50 ms is what a request may wait because of another one."""
+        """Fail if a step took longer than ``seconds``. One request may delay another by at most 50 ms."""
         assert self.longest < seconds, f"{self.longest * 1000:.0f} ms in {self.what}"
 
 
 @contextmanager
 def no_garbage_collection() -> Iterator[None]:
-    """It would hit any step, and take longer than all of them, since the tests themselves have many objects."""
+    """Disable garbage collection, which could hit any step and is slow because the tests hold many objects."""
     gc.disable()
     try:
         yield
@@ -37,7 +37,7 @@ def no_garbage_collection() -> Iterator[None]:
 
 @asynccontextmanager
 async def watched_steps() -> AsyncIterator[Steps]:
-    """Watch the steps of asyncio's own event loop inside the block, without garbage collection."""
+    """Time the steps of the standard asyncio event loop within the block, with garbage collection disabled."""
     steps, run = Steps(), asyncio.Handle._run
 
     def timed(handle: asyncio.Handle) -> None:
@@ -50,7 +50,7 @@ async def watched_steps() -> AsyncIterator[Steps]:
     asyncio.Handle._run = timed  # type: ignore[method-assign]
     try:
         with no_garbage_collection():
-            await asyncio.sleep(0)  # so that the block begins and ends with a step of its own
+            await asyncio.sleep(0)  # The block must begin and end at a step boundary.
             yield steps
             await asyncio.sleep(0)
     finally:

@@ -16,7 +16,7 @@ FOLDERS = ("framework", "clouds", "storage", "engines", "auth", "server", "cli",
 FILES = [
     ROOT / "__init__.py",
     ROOT / "__main__.py",
-    *(f for each in FOLDERS for f in sorted((ROOT / each).rglob("*.py"))),
+    *(f for alias in FOLDERS for f in sorted((ROOT / alias).rglob("*.py"))),
 ]
 SERIALIZERS = {"pickle", "marshal", "shelve", "dill", "cloudpickle"}
 EVALUATORS = {"eval", "exec", "compile", "__import__"}
@@ -25,17 +25,19 @@ UNSAFE = {("yaml", "load"), ("yaml", "unsafe_load"), ("yaml", "full_load"), ("te
 
 PRIVATE_IN_PYTHON = {"_Hash", "_asdict", "_asyncio_future_blocking", "_current_frames", "_enter_task", "_exit",
                      "_leave_task", "_sslobj"}  # fmt: skip
-"""Of the standard library; event loops and the like may use them."""
+"""Private names of the standard library that event loops and similar code may use."""
 USERS_OF_PRIVATE_PARTS = {
     "aiohttp": "server/http/aiohttp_parser.py",
     "pysyncobj": "storage/raft/consensus/pysyncobj_adapter.py",
 }
-"""The only module that uses undocumented parts of each library. It tries them: see ``framework/library_parts.py``."""
+"""The only module that may use undocumented parts of each library. It probes them: see
+``framework/library_parts.py``.
+"""
 
 
 @pytest.fixture(scope="module", autouse=True)
 def _no_search_for_garbage() -> Iterator[None]:
-    """It would go through all nodes again and again while they are made."""
+    """Disable garbage collection, which would repeatedly scan all AST nodes while they are created."""
     gc.disable()
     yield
     gc.enable()
@@ -43,13 +45,13 @@ def _no_search_for_garbage() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def nodes() -> list[tuple[str, ast.AST]]:
-    """Every node of every file, with the file's name."""
+    """Every AST node of every file, with the name of the file."""
     names = {str(file.relative_to(ROOT)): file for file in FILES}
     return [(name, node) for name, file in names.items() for node in ast.walk(ast.parse(file.read_text()))]
 
 
 def imports(nodes: list[tuple[str, ast.AST]]) -> Iterator[tuple[str, str]]:
-    """Every absolute import: where it is, and the first part of the module's name."""
+    """Yield the location and top-level module of every absolute import."""
     for file, node in nodes:
         if isinstance(node, ast.Import):
             yield from ((f"{file}:{node.lineno}", alias.name.partition(".")[0]) for alias in node.names)
@@ -58,12 +60,12 @@ def imports(nodes: list[tuple[str, ast.AST]]) -> Iterator[tuple[str, str]]:
 
 
 def calls(nodes: list[tuple[str, ast.AST]]) -> Iterator[tuple[str, ast.Call]]:
-    """Every call, and where it is."""
+    """Yield the location and node of every call."""
     return ((f"{file}:{node.lineno}", node) for file, node in nodes if isinstance(node, ast.Call))
 
 
 def attribute(call: ast.Call) -> tuple[str, str]:
-    """``("os", "system")`` of a call ``os.system(...)``."""
+    """Return ``("os", "system")`` for a call such as ``os.system(...)``, or empty strings for other forms."""
     function = call.func
     if isinstance(function, ast.Attribute) and isinstance(function.value, ast.Name):
         return function.value.id, function.attr
@@ -71,33 +73,35 @@ def attribute(call: ast.Call) -> tuple[str, str]:
 
 
 def test_imports_inside_the_package_are_relative(nodes):
-    assert [found for found in imports(nodes) if found[1] in ("caveau", *FOLDERS)] == []
+    assert [entry for entry in imports(nodes) if entry[1] in ("caveau", *FOLDERS)] == []
 
 
 def test_no_format_that_runs_code_is_read_or_written(nodes):
-    assert [found for found in imports(nodes) if found[1] in SERIALIZERS] == []
-    assert [where for where, call in calls(nodes) if attribute(call) in UNSAFE] == []
+    assert [entry for entry in imports(nodes) if entry[1] in SERIALIZERS] == []
+    assert [location for location, call in calls(nodes) if attribute(call) in UNSAFE] == []
 
 
 def test_whatever_waits_can_be_cancelled(nodes):
-    """``asyncio.wait_for`` can ignore it (before Python 3.12). ``asyncio.timeout`` does not."""
-    assert [where for where, call in calls(nodes) if attribute(call) == ("asyncio", "wait_for")] == []
+    """``asyncio.wait_for`` can swallow a cancellation before Python 3.12. ``asyncio.timeout`` does not."""
+    assert [location for location, call in calls(nodes) if attribute(call) == ("asyncio", "wait_for")] == []
 
 
 def test_nothing_is_evaluated(nodes):
-    assert [where for where, call in calls(nodes)
+    assert [location for location, call in calls(nodes)
             if isinstance(call.func, ast.Name) and call.func.id in EVALUATORS] == []  # fmt: skip
 
 
 def test_no_shell_is_started(nodes):
-    assert [where for where, call in calls(nodes)
+    assert [location for location, call in calls(nodes)
             if attribute(call) in SHELLS or any(keyword.arg == "shell" for keyword in call.keywords)] == []  # fmt: skip
 
 
 def test_secrets_do_not_come_from_the_predictable_generator(nodes):
-    """The client's pause before a retry may, and the simulations of the lab; whatever else is random comes from
-    ``secrets`` or ``os.urandom``."""
-    users = {where.partition(":")[0] for where, name in imports(nodes) if name == "random"}
+    """Only the client's retry jitter and the lab's simulations may use ``random``.
+
+    All other randomness comes from ``secrets`` or ``os.urandom``.
+    """
+    users = {location.partition(":")[0] for location, name in imports(nodes) if name == "random"}
     assert {user for user in users if not user.startswith("lab/")} <= {"cli/client.py"}
 
 
@@ -114,7 +118,7 @@ def test_private_parts_of_libraries_are_used_in_one_module_each(nodes):
             case ast.Attribute(attr=name) if name[0] == "_" != name[1]:
                 used.setdefault(name, file)
             case ast.ImportFrom(level=0, module=module, names=names):
-                used |= {each.name: file for each in names if each.name.startswith("_") or "._" in module}
+                used |= {alias.name: file for alias in names if alias.name.startswith("_") or "._" in module}
     allowed = USERS_OF_PRIVATE_PARTS.values()
     assert {name: file for name, file in used.items() if name not in ours and file not in allowed} == {}
 
@@ -129,9 +133,11 @@ def test_undocumented_modules_of_aiohttp_and_pysyncobj_are_imported_in_one_modul
 
 
 def test_sql_is_written_in_stores_only(nodes):
-    """How it is put together there is for ruff's S608 to check."""
+    """Ruff's rule S608 checks how the stores build their SQL."""
     users = {
-        where.partition(":")[0] for where, name in imports(nodes) if name in ("sqlite3", "aiosqlite", "sqlalchemy")
+        location.partition(":")[0]
+        for location, name in imports(nodes)
+        if name in ("sqlite3", "aiosqlite", "sqlalchemy")
     }
     assert {user.partition("/")[0] for user in users} == {"storage"}
 

@@ -1,4 +1,4 @@
-"""The services of ``docker-compose.yml``, run as it says: one that serves at once, and three that are a cluster."""
+"""The services of ``docker-compose.yml``: a single server that needs no setup, and a three-node cluster."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ def profile() -> str:
 def nodes(tmp_path: Path, profile: str) -> Iterator[Composition]:
     if reason := missing():
         pytest.skip(reason)
-    made = Composition(tmp_path, profile)
+    composition = Composition(tmp_path, profile)
     try:
-        made.network()
-        yield made
+        composition.network()
+        yield composition
     finally:
-        made.down()
-        print(made.logs())  # is shown if it fails
+        composition.down()
+        print(composition.logs())  # shown if the test fails
 
 
 def test_three_services_are_a_cluster_after_the_steps_that_are_written_down(nodes: Composition) -> None:
@@ -62,9 +62,9 @@ def test_three_services_are_a_cluster_after_the_steps_that_are_written_down(node
     assert node2.exec("touch", "/etc/caveau/x")[0] != 0  # nothing is written outside the volume
     assert "uid=65532" in node2.exec("id")[1]
 
-    assert node1.stop() == 0  # the leader: another takes over, and it comes back with what it has
+    assert node1.stop() == 0  # Stop the leader. Another node is elected, and node1 later rejoins with its data.
     until(lambda: node2.exec("caveau", "kv", "put", "kv/greeting", "text=bye")[0] == 0, nodes)
-    nodes.up("node1")  # which the others open
+    nodes.up("node1")  # Its peers unseal it.
     until(lambda: node1.exec("caveau", "kv", "get", "-field=text", "kv/greeting") == (0, "bye"), nodes)
 
 

@@ -38,6 +38,7 @@ def dockerfile() -> list[tuple[str, str]]:
 
 
 def last(dockerfile: list[tuple[str, str]], name: str) -> str:
+    """Return the argument of the last instruction called ``name``."""
     return [argument for instruction, argument in dockerfile if instruction == name][-1]
 
 
@@ -60,24 +61,24 @@ def test_the_image_installs_the_pinned_runtime(dockerfile):
 
 
 def test_a_server_is_healthy_if_it_answers(dockerfile, monkeypatch):
-    """With TLS, at any port, and also when it is sealed."""
-    (program,) = json.loads(last(dockerfile, "HEALTHCHECK").partition("CMD ")[2])
-    spec = spec_from_file_location("healthy", ROOT / "docker" / Path(program).name)
+    """The health check works with TLS, on any port, and while the server is sealed."""
+    (script,) = json.loads(last(dockerfile, "HEALTHCHECK").partition("CMD ")[2])
+    spec = spec_from_file_location("healthy", ROOT / "docker" / Path(script).name)
     check = module_from_spec(spec)
     spec.loader.exec_module(check)
     monkeypatch.setattr(check, "SECONDS", 0.2)
     with Server("-dev-tls") as server:
         process = Path("/proc", str(server._process.pid))
         assert process in check.servers()
-        found = check.addresses(process)
-        assert f"https://{found[0][1]}:{found[0][2]}" == server.address
-        assert check.answers(*found[0])
+        addresses = check.addresses(process)
+        assert f"https://{addresses[0][1]}:{addresses[0][2]}" == server.address
+        assert check.answers(*addresses[0])
         server.seal()
-        assert check.answers(*found[0])
+        assert check.answers(*addresses[0])
         os.kill(server._process.pid, signal.SIGSTOP)
-        assert not check.answers(*found[0])
+        assert not check.answers(*addresses[0])
         os.kill(server._process.pid, signal.SIGCONT)
-    assert not check.answers(*found[0])
+    assert not check.answers(*addresses[0])
 
 
 def test_the_build_sees_all_it_needs_and_no_more():
@@ -116,12 +117,12 @@ def test_the_compose_file_fits_the_image_and_the_configuration(compose, dockerfi
     mounts = {volume.split(":")[1]: volume.split(":")[0] for volume in service["volumes"]}
     assert mounts.pop(DATA) in compose["volumes"]
     assert mounts.pop("/run/caveau") == compose["services"]["keys"]["volumes"][0].partition(":")[0]
-    ((inside, outside),) = mounts.items()
-    served = config((ROOT / outside).read_text(), tmp_path)
-    assert inside == f"/etc/caveau/{Path(outside).name}"  # which the entry point looks for
-    assert served.storage.type == "raft"
-    assert served.storage.options["path"].startswith(DATA)
-    assert served.listeners[0].address == f"0.0.0.0:{PORT}"
+    ((container_path, host_path),) = mounts.items()
+    server_config = config((ROOT / host_path).read_text(), tmp_path)
+    assert container_path == f"/etc/caveau/{Path(host_path).name}"  # which the entry point looks for
+    assert server_config.storage.type == "raft"
+    assert server_config.storage.options["path"].startswith(DATA)
+    assert server_config.listeners[0].address == f"0.0.0.0:{PORT}"
 
 
 @pytest.mark.parametrize(
@@ -142,8 +143,8 @@ def test_the_composed_nodes_find_each_other_and_keep_their_data_apart(compose, t
     nodes = {name: service for name, service in compose["services"].items() if "profiles" in service}
     volumes = [service["volumes"][0] for service in nodes.values()]
     assert len(set(volumes)) == len(nodes) == 3
-    served = config((ROOT / "docker" / "cluster.hcl").read_text(), tmp_path)
-    (target,) = Settings.of(served.storage.options).retry_join
+    server_config = config((ROOT / "docker" / "cluster.hcl").read_text(), tmp_path)
+    (target,) = Settings.of(server_config.storage.options).retry_join
     for name, service in nodes.items():
         assert service["profiles"] == ["cluster"]
         assert target.auto_join in service["networks"]["default"]["aliases"]

@@ -1,4 +1,4 @@
-"""The image in services that were written for Vault's image: only its name is another one."""
+"""The image is a drop-in replacement in compose services that were written for Vault's image."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def text() -> str:
 
 @pytest.fixture
 def running(tmp_path: Path, text: str) -> Iterator[Composition]:
-    """The services of a compose file. Docker has made the folders, so they belong to root."""
+    """The running services of a compose file. The directories belong to root, as if Docker had created them."""
     if reason := missing():
         pytest.skip(reason)
     for name in ("config", "named", "entrypoint", "unprivileged", "pod"):
@@ -80,20 +80,20 @@ def running(tmp_path: Path, text: str) -> Iterator[Composition]:
     for name in ("unprivileged", "pod"):
         (tmp_path / name).chmod(0o777)
     (tmp_path / "config" / "vault.hcl").write_text(CONFIG)
-    made = Composition(tmp_path, "", text.replace("FOLDER", str(tmp_path)))
+    composition = Composition(tmp_path, "", text.replace("FOLDER", str(tmp_path)))
     try:
-        made.network()
-        made.up(*made.services)
-        yield made
+        composition.network()
+        composition.up(*composition.services)
+        yield composition
     finally:
-        made.down()
-        print(made.logs())  # is shown if it fails
+        composition.down()
+        print(composition.logs())  # shown if the test fails
 
 
 def test_all_usual_commands_start_a_server(running: Composition) -> None:
     for name, service in running.services.items():
         address = f"http://{service.address}:{8300 if name == 'other' else 8200}"
-        is_dev = name in ("nothing", "other", "injected")  # the last one's agent asks the first one
+        is_dev = name in ("nothing", "other", "injected")  # The injected agent proxies to a dev server.
         status = ("vault", "status", f"-address={address}")
         until(lambda s=service, c=0 if is_dev else 2, status=status: s.exec(*status)[0] == c, running)
         if is_dev:
@@ -111,10 +111,10 @@ def test_the_service_of_the_manual_keeps_its_data(running: Composition) -> None:
     until(lambda: vault.exec("vault", "status")[0] == 2, running)
     code, out = vault.exec("vault", "operator", "init", "-key-shares=1", "-key-threshold=1", "-format=json")
     assert code == 0, out
-    made = json.loads(out)
-    vault.environment["VAULT_TOKEN"] = made["root_token"]
+    init_result = json.loads(out)
+    vault.environment["VAULT_TOKEN"] = init_result["root_token"]
     for _ in range(2):
-        assert vault.exec("vault", "operator", "unseal", made["unseal_keys_b64"][0])[0] == 0
+        assert vault.exec("vault", "operator", "unseal", init_result["unseal_keys_b64"][0])[0] == 0
         until(lambda: vault.exec("vault", "secrets", "list")[0] == 0, running)
         vault.exec("vault", "secrets", "enable", "-path=kept", "kv")
         assert "kept/" in vault.exec("vault", "secrets", "list")[1]

@@ -1,6 +1,6 @@
-"""What runs on macOS and Windows, on a Linux that lacks what these lack.
+"""Simulates macOS and Windows on Linux, by removing the parts of the standard library that they lack.
 
-Type stubs say what that is. Libraries are loaded before it is taken away, because theirs are others there.
+Type stubs determine what to remove. Libraries are imported first, because they have different builds on those systems.
 """
 
 from __future__ import annotations
@@ -65,29 +65,29 @@ load(ROOT)
 
 
 def names(module: str, platform: str) -> set[str]:
-    """What a module has on a system."""
-    found = set()
-    known = {"sys": SimpleNamespace(platform=platform, version_info=sys.version_info, maxsize=sys.maxsize)}
+    """Return the names that a standard library module has on ``platform``, according to its type stub."""
+    defined = set()
+    namespace = {"sys": SimpleNamespace(platform=platform, version_info=sys.version_info, maxsize=sys.maxsize)}
 
     def walk(body: list[ast.stmt]) -> None:
-        for each in body:
-            match each:
+        for statement in body:
+            match statement:
                 case ast.If():
-                    walk(each.body if eval(ast.unparse(each.test), known) else each.orelse)
+                    walk(statement.body if eval(ast.unparse(statement.test), namespace) else statement.orelse)
                 case ast.FunctionDef() | ast.ClassDef():
-                    found.add(each.name)
+                    defined.add(statement.name)
                 case ast.AnnAssign(target=ast.Name(name)) | ast.Assign(targets=[ast.Name(name)]):
-                    found.add(name)
+                    defined.add(name)
                 case ast.ImportFrom():
-                    found.update(name.asname or name.name for name in each.names)
+                    defined.update(name.asname or name.name for name in statement.names)
 
     file = STUBS / f"{module}.pyi"
     walk(ast.parse((file if file.exists() else STUBS / module / "__init__.pyi").read_text()).body)
-    return found
+    return defined
 
 
 def taken(platform: str) -> str:
-    """Code that makes Python similar to that of another system."""
+    """Return code that removes the Linux-only names and sets ``sys.platform`` to ``platform``."""
     lacks = {module: sorted(names(module, "linux") - names(module, platform)) for module in MODULES}
     return f"""
 for module, lacking in {lacks}.items():
@@ -99,29 +99,29 @@ sys.platform = "{platform}"
 
 @pytest.fixture
 def macos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Makes new processes run on macOS. Returns the file that exists once one of them has synced another file."""
-    place = tmp_path / "macos" / "sitecustomize.py"  # which Python imports when it starts
-    place.parent.mkdir()
-    place.write_text(MACOS + taken("darwin"))
-    monkeypatch.setenv("PYTHONPATH", str(place.parent))
-    return place.with_suffix(".py.synced")
+    """Make new processes simulate macOS, and return a marker file that is created on the first F_FULLFSYNC."""
+    script = tmp_path / "macos" / "sitecustomize.py"  # which Python imports when it starts
+    script.parent.mkdir()
+    script.write_text(MACOS + taken("darwin"))
+    monkeypatch.setenv("PYTHONPATH", str(script.parent))
+    return script.with_suffix(".py.synced")
 
 
 @pytest.mark.slow
 def test_a_server_keeps_its_data_on_macos(macos: Path, tmp_path: Path) -> None:
     config, log = tmp_path / "more.hcl", tmp_path / "audit.log"
     config.write_text(f'worker_processes = 2\naudit "file" "log" {{ options = {{ file_path = "{log}" }} }}')
-    program = str(Path(sys.executable).with_name("caveau"))
-    with caveau_server(f"-dev-persist={tmp_path / 'data'}", f"-config={config}", program=[program]) as server:
+    binary = str(Path(sys.executable).with_name("caveau"))
+    with caveau_server(f"-dev-persist={tmp_path / 'data'}", f"-config={config}", program=[binary]) as server:
         assert macos.exists()
         environment = os.environ | {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}
-        subprocess.run([program, "kv", "put", "secret/shop", "password=hunter2"], env=environment, check=True)
-        command = [program, "kv", "get", "-field=password", "secret/shop"]
+        subprocess.run([binary, "kv", "put", "secret/shop", "password=hunter2"], env=environment, check=True)
+        command = [binary, "kv", "get", "-field=password", "secret/shop"]
         assert subprocess.check_output(command, env=environment) == b"hunter2"
         assert "secret/data/shop" in log.read_text()
         request = Request(f"{server.address}/v1/sys/host-info", headers={"X-Vault-Token": server.token})
-        with urlopen(request) as answer:
-            assert json.load(answer)["data"]["memory"]["total"]
+        with urlopen(request) as response:
+            assert json.load(response)["data"]["memory"]["total"]
         logged = server.log.read_text()
         assert "macOS has no sockets" in logged
         assert "ERROR" not in logged
@@ -138,6 +138,7 @@ def test_a_server_for_tests_runs_on_macos(macos: Path) -> None:
 
 
 def on_windows(home: Path, code: str, **environment: str) -> subprocess.CompletedProcess[str]:
+    """Run ``code`` in a Python process that simulates Windows."""
     code = WINDOWS + taken("win32") + WITHOUT_MODULES + code
     environment = os.environ | {"HOME": str(home)} | environment
     return subprocess.run([sys.executable, "-c", code], capture_output=True, env=environment, text=True)
@@ -154,8 +155,8 @@ assert main(["kv", "get", "secret/shop"]) == main(["policy", "fmt", "{policy}"])
 assert main(["server", "-dev"]) == 1
 """
     with caveau_server() as server:
-        done = on_windows(tmp_path, code, VAULT_ADDR=server.address)
-        assert not done.returncode, done.stderr
-        assert "hunter2" in done.stdout
-        assert "in WSL" in done.stderr
+        result = on_windows(tmp_path, code, VAULT_ADDR=server.address)
+        assert not result.returncode, result.stderr
+        assert "hunter2" in result.stdout
+        assert "in WSL" in result.stderr
         assert "{\n" in policy.read_text()

@@ -1,4 +1,4 @@
-"""What is installed is what is here: packages, entry points, the wheel, and what an import costs."""
+"""Packaging: packages, entry points, lock files, the wheel, and the cost of imports."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ EXTRAS = PROJECT["project"]["optional-dependencies"]
 SEALS = {"awskms", "azurekeyvault", "gcpckms", "kmip", "ocikms", "pkcs11"}
 RUNTIME = [
     *PROJECT["project"]["dependencies"],
-    *(each for name in {"aws", "pgp", "ldap", "radius", *SEALS} for each in EXTRAS[name]),
+    *(requirement for name in {"aws", "pgp", "ldap", "radius", *SEALS} for requirement in EXTRAS[name]),
 ]
 SHIPPED = "framework", "clouds", "storage", "engines", "auth", "plugins", "server", "cli", "agent", "lab", "testing"
 LOCKS = "requirements-server.lock", "requirements-runtime.lock", "requirements.lock"
@@ -34,7 +34,7 @@ NAME = re.compile(r"[A-Za-z0-9._-]+")
 
 
 def canonical(requirement: str) -> str:
-    """The normalized name (PEP 503) of a requirement line."""
+    """Return the normalized name (PEP 503) of a requirement line."""
     return re.sub(r"[-_.]+", "-", NAME.match(requirement)[0]).lower()
 
 
@@ -43,7 +43,7 @@ def locked(file: str) -> set[str]:
 
 
 def isolated(code: str) -> str:
-    """What a fresh interpreter prints."""
+    """Run ``code`` in a fresh interpreter and return its output."""
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stderr
     return run.stdout.strip()
@@ -60,7 +60,7 @@ def test_every_entry_point_loads_and_is_registered(group):
     points = {point.name: point for point in entry_points(group=group) if point.value.startswith("caveau.")}
     assert {name: point.value for name, point in points.items()} == declared
     for point in points.values():
-        assert callable(point.load()) or group == "pytest11"  # which is modules
+        assert callable(point.load()) or group == "pytest11"  # pytest plugins are modules
 
 
 def needs_git() -> None:
@@ -81,13 +81,13 @@ def test_a_checkout_tells_the_commit_that_is_checked_out(tmp_path):
     git = ["git", "-c", "user.name=a", "-c", "user.email=a@a", "-C", clone]
     subprocess.run(["git", "init", "-q", clone], check=True)
     shutil.copy(ROOT / "version.py", clone)
-    tell = f"import runpy; print(runpy.run_path('{clone}/version.py')['version']())"
+    print_version = f"import runpy; print(runpy.run_path('{clone}/version.py')['version']())"
     for change in (["add", "."], ["commit", "-qm", "a"], ["worktree", "add", "-q", tree], ["pack-refs", "--all"],
                    ["commit", "-qm", "b", "--allow-empty"], ["checkout", "-q", "--detach"]):  # fmt: skip
         subprocess.run([*git, *change], check=True)
         if change[0] != "add":
-            assert isolated(tell) == f"{RELEASE}+g{commit(clone)[:8]}", change
-    assert isolated(tell.replace(str(clone), str(tree))) == f"{RELEASE}+g{commit(tree)[:8]}"
+            assert isolated(print_version) == f"{RELEASE}+g{commit(clone)[:8]}", change
+    assert isolated(print_version.replace(str(clone), str(tree))) == f"{RELEASE}+g{commit(tree)[:8]}"
 
 
 @pytest.mark.parametrize(("what", "absent"), [
@@ -117,28 +117,28 @@ def test_a_server_starts_with_few_libraries():
     always = set(isolated("import sys; print(*sys.modules)").split())
     libraries = loaded & packages_distributions().keys() - always - {"caveau"}
     assert libraries <= {
-        "aiohttp", "attr", "idna", "multidict", "propcache", "yarl",  # its server
+        "aiohttp", "attr", "idna", "multidict", "propcache", "yarl",  # the HTTP server
         "cryptography", "_cffi_backend", "orjson", "pybase64", "uvloop",
     }  # fmt: skip
 
 
 def test_the_development_lock_holds_every_requirement():
-    wanted = [*RUNTIME, *PROJECT["dependency-groups"]["dev"]]
-    assert {canonical(each) for each in wanted} <= locked("requirements.lock")
+    required = [*RUNTIME, *PROJECT["dependency-groups"]["dev"]]
+    assert {canonical(requirement) for requirement in required} <= locked("requirements.lock")
 
 
 def test_the_runtime_lock_holds_the_runtime_and_no_more():
     runtime = locked("requirements-runtime.lock")
-    wanted = {canonical(each) for each in RUNTIME}
-    assert wanted <= runtime
-    assert not {canonical(each) for each in PROJECT["dependency-groups"]["dev"]} - wanted & runtime
+    required = {canonical(requirement) for requirement in RUNTIME}
+    assert required <= runtime
+    assert not {canonical(requirement) for requirement in PROJECT["dependency-groups"]["dev"]} - required & runtime
 
 
 def test_the_lock_for_a_plain_server_holds_no_extras():
-    wanted = {canonical(each) for each in PROJECT["project"]["dependencies"]}
-    found = locked("requirements-server.lock")
-    assert wanted <= found
-    assert not {canonical(each) for group in EXTRAS.values() for each in group} - wanted & found
+    required = {canonical(requirement) for requirement in PROJECT["project"]["dependencies"]}
+    pinned = locked("requirements-server.lock")
+    assert required <= pinned
+    assert not {canonical(requirement) for group in EXTRAS.values() for requirement in group} - required & pinned
 
 
 @pytest.mark.parametrize("file", LOCKS)
@@ -151,18 +151,18 @@ def test_every_pinned_distribution_has_hashes(file):
 
 @pytest.mark.parametrize(("less", "more"), [LOCKS[:2], LOCKS[1:]])
 def test_the_locks_pin_the_same_files(less, more):
-    """With a wrong hash, nothing can be installed."""
+    """A wrong hash makes installation fail."""
 
     def pins(file: str) -> dict[str, set[str]]:
         blocks = re.split(r"\n(?=\w)", (ROOT / file).read_text())
         return {block.partition(" ")[0]: set(re.findall("sha256:[0-9a-f]+", block)) for block in blocks}
 
-    wanted = {pin: hashes for pin, hashes in pins(less).items() if "==" in pin}
-    assert {pin: pins(more).get(pin) for pin in wanted} == wanted
+    required = {pin: hashes for pin, hashes in pins(less).items() if "==" in pin}
+    assert {pin: pins(more).get(pin) for pin in required} == required
 
 
 class Release(NamedTuple):
-    """What ``scripts/release`` has made of the files here, in a repository of their own."""
+    """The output of ``scripts/release`` for a copy of this checkout in a separate repository."""
 
     source: Path
     files: Path
@@ -185,7 +185,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     for arguments in (["init", "-q"], ["add", "."], ["commit", "-qm", "a"]):
         subprocess.run([*git, *arguments], check=True)
     (source / "cli" / "uncommitted.py").touch()
-    storage = tmp_path_factory.mktemp("images")  # so that the images of this machine stay as they are
+    storage = tmp_path_factory.mktemp("images")  # Keeps the images on this machine unchanged.
     (storage / "storage.conf").write_text(
         f'[storage]\ndriver = "vfs"\ngraphroot = "{storage}/graph"\nrunroot = "{storage}/run"'
     )
@@ -197,7 +197,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     return Release(source, source / "dist" / f"caveau-{version}", version, run.stdout)
 
 
-GROUP = pytest.mark.same_process("release")  # one process makes it for all tests
+GROUP = pytest.mark.same_process("release")  # One process builds the release for all tests.
 
 
 @GROUP
@@ -227,11 +227,11 @@ def test_a_release_says_what_is_in_it(release):
         assert hashlib.sha256((release.files / name).read_bytes()).hexdigest() == checksum
     contents = json.loads((release.files / f"caveau-{release.version}.cdx.json").read_text())
     assert contents["metadata"]["component"]["version"] == release.version
-    components = {each["name"]: each for each in contents["components"]}
+    components = {item["name"]: item for item in contents["components"]}
     assert {"aiohttp", "ldap3", "preact"} <= components.keys()
     assert components["aiohttp"]["scope"] == "required"
     assert components["ldap3"]["scope"] == "optional"
-    (uses,) = (each["dependsOn"] for each in contents["dependencies"] if each["ref"].startswith("pkg:pypi/aiohttp@"))
+    (uses,) = (item["dependsOn"] for item in contents["dependencies"] if item["ref"].startswith("pkg:pypi/aiohttp@"))
     assert components["yarl"]["purl"] in uses
     assert "](" not in re.sub(r"\]\(https?:", "", (release.files / "upgrading.md").read_text())
 
@@ -243,9 +243,9 @@ def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
     assert image.exists() != ("apt-get install buildah" in release.output)
     if image.exists():
         with tarfile.open(image) as archive:
-            (about,) = json.load(archive.extractfile("manifest.json"))
-            config = json.load(archive.extractfile(about["Config"]))["config"]
-        assert about["RepoTags"][0].endswith(f"caveau:{RELEASE}")
+            (manifest,) = json.load(archive.extractfile("manifest.json"))
+            config = json.load(archive.extractfile(manifest["Config"]))["config"]
+        assert manifest["RepoTags"][0].endswith(f"caveau:{RELEASE}")
         assert config["Labels"]["org.opencontainers.image.version"] == release.version
         assert config["Healthcheck"]
 
@@ -266,25 +266,25 @@ def test_no_two_releases_have_the_same_number(release, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("package", ["caveau-{version}-py3-none-any.whl", "caveau-{version}.tar.gz", "git"])
 def test_a_package_installed_elsewhere_runs_a_server_for_tests(release, package, tmp_path):
-    place = f"git+file://{release.source}" if package == "git" else release.files / package.format(**release._asdict())
+    source = f"git+file://{release.source}" if package == "git" else release.files / package.format(**release._asdict())
     uv = [sys.executable, "-m", "uv"]
     subprocess.run([*uv, "venv", "--quiet", "--python", sys.executable, tmp_path / "venv"], check=True)
-    programs = tmp_path / "venv" / "bin"
-    install = [*uv, "pip", "install", "--quiet", "--python", programs / "python", "-c", ROOT / "requirements.lock"]
-    subprocess.run([*install, "pytest", f"caveau @ {place}" if package == "git" else place], check=True)
+    bin_dir = tmp_path / "venv" / "bin"
+    install = [*uv, "pip", "install", "--quiet", "--python", bin_dir / "python", "-c", ROOT / "requirements.lock"]
+    subprocess.run([*install, "pytest", f"caveau @ {source}" if package == "git" else source], check=True)
     (tmp_path / "test_shop.py").write_text(f"""
 import subprocess
 
 def test_shop(caveau):
     caveau.seed({{"secret/shop": {{"password": "hunter2"}}}})
-    command = ["{programs}/caveau", "kv", "get", "-field=password", "secret/shop"]
+    command = ["{bin_dir}/caveau", "kv", "get", "-field=password", "secret/shop"]
     assert subprocess.check_output(command, env=caveau.environment) == b"hunter2"
 """)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "VAULT_"))}
-    for command, shown in {f"{programs}/caveau version": f"Caveau v{release.version}\n",
-                           f"{programs}/pytest -q -p no:cacheprovider": "1 passed"}.items():  # fmt: skip
+    for command, expected in {f"{bin_dir}/caveau version": f"Caveau v{release.version}\n",
+                           f"{bin_dir}/pytest -q -p no:cacheprovider": "1 passed"}.items():  # fmt: skip
         run = subprocess.run(command.split(), cwd=tmp_path, env=environment, capture_output=True, text=True)
-        assert shown in run.stdout, run.stdout + run.stderr
+        assert expected in run.stdout, run.stdout + run.stderr
 
 
 def test_an_older_build_in_the_same_folder_gets_into_no_wheel(tmp_path):

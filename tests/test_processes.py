@@ -1,4 +1,4 @@
-"""Tests that run in several processes report the same as in one, and more if a process crashes."""
+"""A parallel test run reports the same results as a serial one, plus any worker crashes."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ def test_what_is_reported(tmp_path):
     without = [argument for name in ("xdist", "schemathesis") for argument in ("-p", f"no:{name}")]
     command = [sys.executable, "-m", "pytest", "-q", "--rootdir", tmp_path, *without, tmp_path]
     wide = os.environ | {"COLUMNS": "200"}
-    done = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, env=wide)
-    assert done.returncode == 1
-    assert set(re.findall(r"^FAILED (.*)", done.stdout, re.M)) == {
+    result = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, env=wide)
+    assert result.returncode == 1
+    assert set(re.findall(r"^FAILED (.*)", result.stdout, re.M)) == {
         "test_all.py::test_crashes - the process of the tests ended, with exit code 3",
         "test_all.py::test_fails - assert 1 == 2",
         "test_all.py::test_hangs - Failed: Timeout (>0.5s) from pytest-timeout.",
         "the end of a process - the process of the tests ended, with exit code 1",
     }
-    assert "4 failed, 3 passed" in done.stdout
-    assert "shown" in done.stdout
-    assert "cannot end" in done.stderr
+    assert "4 failed, 3 passed" in result.stdout
+    assert "shown" in result.stdout
+    assert "cannot end" in result.stderr

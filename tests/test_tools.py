@@ -1,4 +1,4 @@
-"""A run of the tests ends with what was skipped, and how to install it."""
+"""A test run ends with a summary of the missing tools and how to install them."""
 
 from __future__ import annotations
 

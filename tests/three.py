@@ -1,4 +1,4 @@
-"""A cluster of three real nodes, of Caveau or of OpenBao, whose processes can be ended and started anew."""
+"""A cluster of three Caveau or OpenBao processes that can be stopped and restarted."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Node:
         self.configure(first)
 
     def configure(self, first: int) -> None:
-        """``first``: the port of a node to join; 0: it is not told."""
+        """Write the configuration. ``first`` is the port of the node to join, or 0 for no ``retry_join``."""
         join = f'retry_join {{\n    leader_api_addr = "http://127.0.0.1:{first}"\n  }}' if first else ""
         config = _CONFIG.format(home=self.home, name=self.name, port=self.port, next=self.port + 1, join=join)
         (self.home / "server.hcl").write_text(config)
@@ -68,10 +68,11 @@ class Node:
         (self.home / "data").mkdir()
 
     def ask(self, path: str, token: str = "") -> tuple[int, Any]:
+        """Send a GET request, and return the status and the decoded body."""
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
             connection.request("GET", f"/v1/{path}", headers={"X-Vault-Token": token} if token else {})
-            answer = connection.getresponse()
-            return answer.status, json.loads(answer.read() or b"{}")
+            response = connection.getresponse()
+            return response.status, json.loads(response.read() or b"{}")
 
     def close(self) -> None:
         self.client.adapter.close()
@@ -79,7 +80,7 @@ class Node:
 
 
 class Three:
-    """Nodes ``a``, which was initialised and leads at first, ``b`` and ``c``: all voters."""
+    """Three voters: ``a``, which is initialized and is the first leader, ``b`` and ``c``."""
 
     def __init__(self, folder: Path, product: str = "caveau") -> None:
         argv, first = CAVEAU if product == "caveau" else [bao_binary()], free_port()
@@ -87,11 +88,12 @@ class Three:
         self.folder = folder
 
     def form(self) -> None:
+        """Start, initialize and unseal the nodes, and wait until all are voters."""
         a = self.nodes["a"]
         for node in self.nodes.values():
             node.start()
-        made = a.client.sys.initialize(secret_shares=1, secret_threshold=1)
-        self.key, self.token = made["keys"][0], made["root_token"]
+        init_result = a.client.sys.initialize(secret_shares=1, secret_threshold=1)
+        self.key, self.token = init_result["keys"][0], init_result["root_token"]
         for node in self.nodes.values():
             node.client.token = self.token
         a.client.sys.submit_unseal_key(self.key)
@@ -104,49 +106,50 @@ class Three:
     def unseal(self, name: str) -> None:
         node = self.nodes[name]
 
-        def given() -> bool:
+        def try_unseal() -> bool:
             with contextlib.suppress(hvac.exceptions.VaultError):  # it has not found the cluster yet
                 node.client.sys.submit_unseal_key(self.key)
             return not node.client.sys.is_sealed()
 
-        until(given)
+        until(try_unseal)
 
     def servers(self, at: str) -> list[dict[str, Any]]:
-        found: list[dict[str, Any]] = self.nodes[at].client.sys.read_raft_config()["data"]["config"]["servers"]
-        return found
+        """Return the Raft configuration as seen by node ``at``."""
+        servers: list[dict[str, Any]] = self.nodes[at].client.sys.read_raft_config()["data"]["config"]["servers"]
+        return servers
 
     def voters(self, at: str) -> set[str]:
         return {server["node_id"] for server in self.servers(at) if server["voter"]}
 
     def leader(self, *among: str) -> str:
-        """The one of ``among`` that leads, once there is one."""
-        found: list[str] = []
+        """Wait until one of ``among`` (by default, any node) is active, and return its name."""
+        active: list[str] = []
 
-        def there_is() -> bool:
-            found[:] = [name for name in among or self.nodes if self.nodes[name].ask("sys/health")[0] == 200]
-            return bool(found)
+        def has_leader() -> bool:
+            active[:] = [name for name in among or self.nodes if self.nodes[name].ask("sys/health")[0] == 200]
+            return bool(active)
 
-        until(there_is)
-        return found[0]
+        until(has_leader)
+        return active[0]
 
     def run(self, at: str, command: str, *arguments: str, program: str = "bao") -> tuple[int, str, str]:
-        """The exit code, output and errors of a command."""
+        """Run a CLI command against node ``at``, and return its exit code, stdout and stderr."""
         argv = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
         address = self.nodes[at].address
         environment = {f"{p}_{k}": v for p in ("BAO", "VAULT") for k, v in (("ADDR", address), ("TOKEN", self.token))}
-        done = subprocess.run(
+        result = subprocess.run(
             [*argv, *command.split(), *arguments], env=clean_environment(self.folder) | environment,
             cwd=self.folder, capture_output=True, text=True,
         )  # fmt: skip
-        return done.returncode, done.stdout, done.stderr
+        return result.returncode, result.stdout, result.stderr
 
 
 @contextlib.contextmanager
 def three(folder: Path, product: str = "caveau") -> Iterator[Three]:
-    made = Three(folder, product)
+    cluster = Three(folder, product)
     try:
-        made.form()
-        yield made
+        cluster.form()
+        yield cluster
     finally:
-        for node in made.nodes.values():
+        for node in cluster.nodes.values():
             node.close()

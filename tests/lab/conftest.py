@@ -5,4 +5,4 @@ import pytest
 
 @pytest.fixture(autouse=True)
 def _loop_never_blocks() -> None:
-    """The lab may block: it serves nobody while it starts a process or writes a file."""
+    """Allow blocking calls, because the lab serves no requests while it starts a process or writes a file."""

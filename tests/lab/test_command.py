@@ -23,11 +23,11 @@ COMMIT = TIMES | {"index": 1, "size": 300, "followers": {"b": {"round_trip": 0.0
 def test_a_running_cluster(capsys, tmp_path):
     with serving(Answer(200, {"data": {"commits": [COMMIT] * 3}})) as stub:
         code = main(["lab", "-running", f"-address={stub.address}", f"-pictures={tmp_path}"])
-    shown = capsys.readouterr().out
+    output = capsys.readouterr().out
     assert code == 0
-    assert shown.startswith("A commit takes 5.1 ms: 4.0 on the network, 1.0 on the disk, 0.1 waiting")
-    assert "a network that is twice as fast 2.0 ms at most." in shown
-    assert "the last 3 commits" in shown
+    assert output.startswith("A commit takes 5.1 ms: 4.0 on the network, 1.0 on the disk, 0.1 waiting")
+    assert "a network that is twice as fast 2.0 ms at most." in output
+    assert "the last 3 commits" in output
     assert "A commit takes" in (tmp_path / "commit.svg").read_text()
     assert stub.asked[0].path == "/v1/sys/storage/raft/commits"
 
@@ -79,7 +79,7 @@ def test_nothing_is_left_when_it_is_stopped(tmp_path, number):
 
 @pytest.mark.slow
 def test_ctrl_c(tmp_path):
-    """A terminal sends it to all processes in the foreground."""
+    """A terminal sends SIGINT to the whole foreground process group."""
     command = [sys.executable, "-m", "caveau", "lab", "-quick", f"-disk={tmp_path}"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True, start_new_session=True) as lab:
         assert lab.stderr is not None
@@ -116,9 +116,9 @@ def failover(tmp_path):
 def test_a_simulated_experiment(capsys, failover, tmp_path):
     page, table = tmp_path / "run.html", tmp_path / "run.csv"
     assert main(["lab", "-seed=1", f"-page={page}", f"-csv={table}", "-rtt=20ms", str(failover)]) == 0
-    shown = capsys.readouterr().out
-    assert shown.startswith("A failure\n\n        0.10 s  kill n1\n")
-    assert "leads in term 2" in shown
+    output = capsys.readouterr().out
+    assert output.startswith("A failure\n\n        0.10 s  kill n1\n")
+    assert "leads in term 2" in output
     assert "<title>A failure</title>" in page.read_text()
     with table.open(newline="") as file:
         assert min(float(row["latency_ms"]) for row in csv.DictReader(file)) > 20
@@ -150,10 +150,10 @@ def test_many_seeds_and_what_is_different(capsys, failover, tmp_path):
         reports[-1].write_text(capsys.readouterr().out)
     assert [run["number"] for run in json.loads(reports[0].read_text())["runs"]] == list(range(1, 10))
     assert main(["lab", "-compare", *map(str, reports)]) == 0
-    shown = {line.split()[0]: line for line in capsys.readouterr().out.splitlines() if line.startswith("    ")}
-    assert "1ms  ->  50ms" in shown["rtt"]
-    assert shown["median"].endswith("higher in 100% of all pairs of runs")
-    assert "in 100%" not in shown["elections"]
+    output = {line.split()[0]: line for line in capsys.readouterr().out.splitlines() if line.startswith("    ")}
+    assert "1ms  ->  50ms" in output["rtt"]
+    assert output["median"].endswith("higher in 100% of all pairs of runs")
+    assert "in 100%" not in output["elections"]
 
 
 @pytest.mark.slow
@@ -163,12 +163,12 @@ def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
         "at 600ms for 400ms: partition n1 -> n3\nat 800ms: kill n2\nat 1300ms: end\n"
     )
     assert main(["lab", f"-disk={tmp_path}", "-format=json", str(failover)]) == 0
-    found = json.loads(capsys.readouterr().out)
-    assert {fault["text"] for fault in found["faults"]} == {"pause n2", "partition n1 -> n3", "kill n2"}
-    assert all(write["ended"] - write["began"] > 0.01 for write in found["writes"])
-    assert {read["node"] for read in found["reads"]} <= {"n3"}
-    assert any(message["received"] > 0 for message in found["messages"])
-    assert "processors" in found["settings"]["machine"]
+    report = json.loads(capsys.readouterr().out)
+    assert {fault["text"] for fault in report["faults"]} == {"pause n2", "partition n1 -> n3", "kill n2"}
+    assert all(write["ended"] - write["began"] > 0.01 for write in report["writes"])
+    assert {read["node"] for read in report["reads"]} <= {"n3"}
+    assert any(message["received"] > 0 for message in report["messages"])
+    assert "processors" in report["settings"]["machine"]
     assert [file.name for file in tmp_path.iterdir()] == [failover.name]
 
 
@@ -184,11 +184,11 @@ def test_no_node_is_left_when_the_lab_is_killed(failover, tmp_path):
     until(lambda: states("-p", node).get(node, "Z") == "Z")
 
 
-def states(*which: object) -> dict[int, str]:
-    """The states of processes, by their numbers."""
-    command = ["ps", "-o", "pid=,stat=", *map(str, which)]
-    shown = subprocess.run(command, capture_output=True, text=True).stdout
-    return {int(pid): state[0] for pid, state in map(str.split, shown.splitlines())}
+def states(*selectors: object) -> dict[int, str]:
+    """Return the states of the processes that the ``ps`` options select, keyed by PID."""
+    command = ["ps", "-o", "pid=,stat=", *map(str, selectors)]
+    output = subprocess.run(command, capture_output=True, text=True).stdout
+    return {int(pid): state[0] for pid, state in map(str.split, output.splitlines())}
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Commits whose shares are known."""
+"""The latency breakdown of commits with known timings."""
 
 from __future__ import annotations
 
@@ -9,9 +9,12 @@ from caveau.lab.commit import Commit, Shares, saved, shares, typical
 
 
 def trace(followers: dict[str, tuple[float, float]], fsync: float = 1.0, quorum: float = 5.0) -> dict[str, Any]:
-    answers = {name: {"round_trip": trip, "fsync": own} for name, (trip, own) in followers.items()}
+    """Build a commit trace. ``followers`` maps each name to its round-trip time and fsync time."""
+    timings = {
+        name: {"round_trip": trip, "fsync": follower_fsync} for name, (trip, follower_fsync) in followers.items()
+    }
     times = {"queue": 0.5, "write": 0.0, "fsync": fsync, "quorum": quorum, "apply": 0.5}
-    return {"index": 1, "size": 9, **times, "total": sum(times.values()), "followers": answers}
+    return {"index": 1, "size": 9, **times, "total": sum(times.values()), "followers": timings}
 
 
 def test_the_answer_that_completes_the_majority_counts():
@@ -45,7 +48,7 @@ def test_an_answer_to_a_message_that_was_sent_twice():
 
 
 def test_only_one_kind_of_commits_is_typical():
-    """The mean of both would wait for neither."""
+    """The mean of both kinds would describe a commit that waits for neither the leader nor a follower."""
     by_leader = Commit.of(trace({"b": (6.0, 2.0)}, fsync=20.0, quorum=0.0), 8.0)
     by_follower = Commit.of(trace({"b": (6.0, 2.0)}), 8.0)
     assert typical([by_leader, by_follower, by_follower]) == by_follower

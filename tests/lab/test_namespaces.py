@@ -1,4 +1,4 @@
-"""Network namespaces, where there are rights to make them."""
+"""Network namespaces, on machines with permission to create them."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ DIAL = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[
 
 def test_only_what_goes_to_other_nodes_is_held_back():
     commands = [" ".join(command) for command in Namespaces(3, Link(0.0025, 0.0005, 0.01)).commands()]
-    held = [command for command in commands if "netem" in command]
-    assert len(held) == 3
-    assert all(c.endswith("dev peers root netem limit 100000 delay 2500us 500us loss 1.0000%") for c in held)
+    netem_commands = [command for command in commands if "netem" in command]
+    assert len(netem_commands) == 3
+    assert all(c.endswith("dev peers root netem limit 100000 delay 2500us 500us loss 1.0000%") for c in netem_commands)
     assert not [c for c in Namespaces(3, Link()).commands() if "netem" in c]
 
 
 def test_loss_without_delay():
-    held = [c for c in Namespaces(1, Link(0, 0, 0.001)).commands() if "netem" in c]
-    assert held[0][-2:] == ("loss", "0.1000%")
-    assert "delay" not in held[0]
+    netem_commands = [c for c in Namespaces(1, Link(0, 0, 0.001)).commands() if "netem" in c]
+    assert netem_commands[0][-2:] == ("loss", "0.1000%")
+    assert "delay" not in netem_commands[0]
 
 
 def test_who_asks_for_relays_gets_them():
@@ -42,8 +42,8 @@ async def test_the_kernel_shapes_all_links_alike():
 @pytest.mark.parametrize("policy", ["ACCEPT", "DROP"])
 def test_a_firewall_over_bridges_leaves_relays(tmp_path, monkeypatch, policy):
     (tmp_path / "bridged").write_text("1\n")
-    for tool, says in (("iptables", f"-P FORWARD {policy}"), ("ip", ""), ("tc", "")):
-        (tmp_path / tool).write_text(f"#!/bin/sh\necho '{says}'\n")
+    for tool, output in (("iptables", f"-P FORWARD {policy}"), ("ip", ""), ("tc", "")):
+        (tmp_path / tool).write_text(f"#!/bin/sh\necho '{output}'\n")
         (tmp_path / tool).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setattr(namespaces, "_BRIDGED", tmp_path / "bridged")
@@ -60,8 +60,8 @@ async def test_nodes_reach_each_other_and_nothing_is_left():
     try:
         await net.start()
         assert left()
-        for place in (net.listen, net.direct):
-            host, port = place(1, "raft")
+        for get_address in (net.listen, net.direct):
+            host, port = get_address(1, "raft")
             listen = f"import socket; s = socket.create_server(({host!r}, {port})); print('up', flush=True); " \
                      "print(s.accept()[0].recv(9))"  # fmt: skip
             server = await asyncio.create_subprocess_exec(
@@ -70,7 +70,7 @@ async def test_nodes_reach_each_other_and_nothing_is_left():
             assert server.stdout is not None
             assert await server.stdout.readline() == b"up\n"
             dial = [sys.executable, "-c", DIAL, host, str(port)]
-            command = [*net.inside(0), *dial] if place == net.listen else dial
+            command = [*net.inside(0), *dial] if get_address == net.listen else dial
             assert (await (await asyncio.create_subprocess_exec(*command)).wait()) == 0
             assert await server.stdout.read() == b"b'here'\n"
             await server.wait()
@@ -83,7 +83,7 @@ async def test_nodes_reach_each_other_and_nothing_is_left():
 
 
 async def arrives(net: Namespaces, source: int, target: int) -> bool:
-    """Whether a datagram does."""
+    """Return whether a datagram from node ``source`` reaches node ``target``."""
     host, port = net.listen(target, "raft")
     listen = f"import socket, sys; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(({host!r}, {port})); " \
              "print('up', flush=True); sys.stdin.read(); s.settimeout(2); print(s.recv(9))"  # fmt: skip
@@ -103,11 +103,11 @@ async def arrives(net: Namespaces, source: int, target: int) -> bool:
         *net.inside(source), sys.executable, "-c", send, host, str(port), stderr=asyncio.subprocess.PIPE
     )
     await sent.communicate()
-    return (await server.communicate(b""))[0] == b"b'x'\n"  # it waits for the end of its input: sending takes time
+    return (await server.communicate(b""))[0] == b"b'x'\n"  # It waits for EOF, since sending takes time.
 
 
 def left() -> list[str]:
-    """What is left of this process's: others make some too."""
+    """Return the network namespaces and links of this process. Other processes create some too."""
     listed = [["ip", "netns"], ["ip", "-br", "link"]]
     lines = [line for command in listed for line in subprocess.check_output(command, text=True).splitlines()]
     return [line for line in lines if line.startswith(f"cv{os.getpid()}")]

@@ -1,4 +1,4 @@
-"""The formula, on parts of which the answer is known."""
+"""The latency model, on inputs with known results."""
 
 from __future__ import annotations
 
@@ -9,10 +9,12 @@ from caveau.lab.prediction import Parts, predict, quantile
 
 
 def always(*parts: float) -> list[list[float]]:
+    """Return one single-valued distribution for each of ``parts``."""
     return [[part] for part in parts]
 
 
 def only(values: list[float]) -> float:
+    """Assert that all values are equal, and return that value."""
     assert max(values) - min(values) < 1e-12
     return values[0]
 
@@ -52,8 +54,8 @@ def test_the_fastest_of_several_are_faster_than_one(nodes, median):
 
 
 def test_the_same_parts_give_the_same_prediction():
-    chance = random.Random(3)
-    drawn = [[chance.random() for _ in range(50)] for _ in range(5)]
+    rng = random.Random(3)
+    drawn = [[rng.random() for _ in range(50)] for _ in range(5)]
     parts = Parts(drawn[:3], drawn[3:])
     assert predict(parts, 100) == predict(parts, 100)
 

@@ -1,4 +1,4 @@
-"""What enters a link comes out late, whole and in order."""
+"""A relayed link delivers data late, complete and in order."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from caveau.lab.shape import Link
 
 
 class Chance(random.Random):
-    """Draws what it is told to, and for ever after that nothing is lost."""
+    """A random generator that returns the given draws, and afterwards values that cause no loss and no jitter."""
 
     def __init__(self, *draws: float) -> None:
         super().__init__()
@@ -39,7 +39,7 @@ def test_jitter_goes_both_ways_and_never_overtakes():
     line = Line(Link(0.010, 0.005), Chance(0.0, 1.0, 0.0))
     leaves = [line.leaves(now, 100) for now in (1.0, 2.0, 2.001)]
     assert leaves == [pytest.approx(1.005), pytest.approx(2.015), pytest.approx(2.015)]
-    assert leaves[2] > leaves[1]  # timers of one moment have no order
+    assert leaves[2] > leaves[1]  # timers with the same deadline fire in any order
 
 
 def test_what_is_lost_stalls_all_behind_it_until_it_is_sent_again():
@@ -65,7 +65,7 @@ def test_the_end_waits_for_what_was_said_before_it():
 
 
 def test_after_a_cut_the_sender_tries_again_after_twice_the_time():
-    """Linux does: after 0.2, 0.6, 1.4, 3.0 seconds."""
+    """Linux retransmits after 0.2, 0.6, 1.4 and 3.0 seconds."""
     line = Line(Link(), Chance())
     assert not line.change(Link(cut=True), False, 1.0)
     assert [line.leaves(now, 100) for now in (2.0, 3.0)] == [inf, inf]
@@ -74,26 +74,26 @@ def test_after_a_cut_the_sender_tries_again_after_twice_the_time():
 
 
 def test_without_acknowledgements_a_sender_stops():
-    """Linux does, as a connection between network namespaces shows when one direction is a black hole."""
+    """This matches Linux, as observed between network namespaces when one direction is a black hole."""
     line = Line(Link(), Chance(), deaf=True)
     assert [line.leaves(now, 100) for now in (1.0, 1.1, 1.3)] == [pytest.approx(1.0), pytest.approx(1.1), inf]
 
 
 @asynccontextmanager
 async def relayed(link: Link, handler: Callable[..., object] | None) -> AsyncIterator[tuple[int, Relays]]:
-    """The port of a relay before a server; without ``handler``, before nothing."""
-    behind, before = free_port(), free_port()
-    server = await asyncio.start_server(handler, "127.0.0.1", behind) if handler else None  # type: ignore[arg-type]
-    relays = Relays([("127.0.0.1", before, "127.0.0.1", behind, 0, 1)], random.Random(1))
+    """Run a relay in front of a server, and yield its port and the relays. Without ``handler``, there is no server."""
+    server_port, relay_port = free_port(), free_port()
+    server = await asyncio.start_server(handler, "127.0.0.1", server_port) if handler else None  # type: ignore[arg-type]
+    relays = Relays([("127.0.0.1", relay_port, "127.0.0.1", server_port, 0, 1)], random.Random(1))
     relays.change({(0, 1): link, (1, 0): link})
     await relays.start()
     try:
-        yield before, relays
+        yield relay_port, relays
     finally:
         if server is not None:
             server.close()
         relays.close()
-        await asyncio.sleep(0)  # in which they are told that they are closed
+        await asyncio.sleep(0)  # Let the close callbacks run.
 
 
 async def test_a_connection_takes_the_delay_there_and_back():
@@ -120,33 +120,33 @@ async def test_a_connection_takes_the_delay_there_and_back():
 async def test_all_bytes_arrive_in_order_and_then_the_end():
     data = random.Random(5).randbytes(1 << 20)
 
-    async def tell(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def handle(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         for at in range(0, len(data), 7001):
             writer.write(data[at : at + 7001])
             await asyncio.sleep(0)
         writer.close()
 
-    async with relayed(Link(0.005, 0.005), tell) as (port, _):
+    async with relayed(Link(0.005, 0.005), handle) as (port, _):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         assert await reader.read(-1) == data
         writer.close()
 
 
 async def test_what_is_cut_off_arrives_when_the_link_works_again():
-    async def tell(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        heard.append(await reader.readline())
+    async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        received.append(await reader.readline())
         writer.close()
 
-    heard: list[bytes] = []
-    async with relayed(Link(), tell) as (port, relays):
+    received: list[bytes] = []
+    async with relayed(Link(), handle) as (port, relays):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         relays.change({(0, 1): Link(cut=True)})
         writer.write(b"hello\n")
         await asyncio.sleep(0.05)
-        assert not heard
+        assert not received
         relays.change({(0, 1): Link()})
         assert await reader.read() == b""
-        assert heard == [b"hello\n"]
+        assert received == [b"hello\n"]
         writer.close()
 
 
@@ -168,33 +168,35 @@ with socket.create_connection(("127.0.0.1", int(sys.argv[1]))) as connection:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells who opened a connection")
 async def test_a_program_whose_nodes_share_an_address():
-    """Each process has the link of its node."""
+    """Each process uses the link of its node."""
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         connected.set()
         writer.write(await reader.readline())
         writer.close()
 
     connected = asyncio.Event()
-    behind, before = free_port(), free_port()
-    server = await asyncio.start_server(answer, "127.0.0.1", behind)
-    relays = Relays([("127.0.0.1", before, "127.0.0.1", behind, -1, 2)], random.Random(1))
+    server_port, relay_port = free_port(), free_port()
+    server = await asyncio.start_server(echo, "127.0.0.1", server_port)
+    relays = Relays([("127.0.0.1", relay_port, "127.0.0.1", server_port, -1, 2)], random.Random(1))
     relays.change({(1, 2): Link(cut=True)})
     await relays.start()
-    answers = []
+    outputs = []
     for node in (0, 1):
         pipe = asyncio.subprocess.PIPE
-        asks = await asyncio.create_subprocess_exec(sys.executable, "-c", ASK, str(before), stdin=pipe, stdout=pipe)
-        relays.recognize({asks.pid: node})
+        client = await asyncio.create_subprocess_exec(
+            sys.executable, "-c", ASK, str(relay_port), stdin=pipe, stdout=pipe
+        )
+        relays.recognize({client.pid: node})
         connected.clear()
-        answers.append(asyncio.create_task(asks.communicate(b"\n")))
+        outputs.append(asyncio.create_task(client.communicate(b"\n")))
         await connected.wait()
         if node == 0:
-            assert (await answers[0])[0] == b"hello\n"
-    await asyncio.wait(answers[1:], timeout=0.1)
-    assert not answers[1].done()
+            assert (await outputs[0])[0] == b"hello\n"
+    await asyncio.wait(outputs[1:], timeout=0.1)
+    assert not outputs[1].done()
     relays.change({(1, 2): Link()})
-    assert (await answers[1])[0] == b"hello\n"
+    assert (await outputs[1])[0] == b"hello\n"
     relays.close()
     server.close()
     await asyncio.sleep(0)

@@ -30,7 +30,7 @@ async def test_the_time_counts_from_when_data_was_sent_and_not_from_when_it_is_r
     waited = 0.0
     with sender:
         async with asyncio.timeout(20):
-            while not waited:  # the kernel needs a moment until it notes times
+            while not waited:  # The kernel takes a moment to enable timestamps.
                 transport.pause_reading()
                 began = time.time()
                 await loop.sock_sendall(sender, b"hello")

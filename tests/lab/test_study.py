@@ -13,21 +13,21 @@ from caveau.lab.table import studied
 @pytest.mark.slow
 async def test_three_nodes_behind_links(tmp_path):
     steps: list[str] = []
-    found = await study(read("rtt = 20ms\ndisk-delay = 10ms"), tmp_path, steps.append, Effort(0.5, 10, 1))
-    alone = found.loads[0]
+    findings = await study(read("rtt = 20ms\ndisk-delay = 10ms"), tmp_path, steps.append, Effort(0.5, 10, 1))
+    alone = findings.loads[0]
     assert min(alone.latencies) >= 0.02
-    parts = shares(typical(alone.commits), found.ping, alone=True)
-    assert parts.network + parts.disk >= 0.03  # a busy machine blurs where one ends
+    parts = shares(typical(alone.commits), findings.ping, alone=True)
+    assert parts.network + parts.disk >= 0.03  # a busy machine blurs the boundary between them
     assert min(parts.network, parts.disk) >= 0.008
-    assert [forecast.loss for forecast in found.forecasts] == [0.0, 0.01]
-    assert all(quantile(forecast.predicted, 0.5) >= 0.03 for forecast in found.forecasts)
-    assert list(found.waits) == [
+    assert [forecast.loss for forecast in findings.forecasts] == [0.0, 0.01]
+    assert all(quantile(forecast.predicted, 0.5) >= 0.03 for forecast in findings.forecasts)
+    assert list(findings.waits) == [
         "nothing fails", "1 % of the packets are lost", "a follower dies", "the leader dies",
     ]  # fmt: skip
-    assert found.waits["the leader dies"] > 0.1  # followers wait so long at least
-    assert set(found.slow) == {"follower", "leader"}
-    assert found.loads[-1].shared > 8 > found.loads[0].shared
-    rows = list(studied(found))
+    assert findings.waits["the leader dies"] > 0.1  # the minimum time that followers wait
+    assert set(findings.slow) == {"follower", "leader"}
+    assert findings.loads[-1].shared > 8 > findings.loads[0].shared
+    rows = list(studied(findings))
     assert {(row["writers"], row["slow_disk"]) for row in rows} == {
         (1, ""), (8, ""), (64, ""), (1, "leader"), (1, "follower"),
     }  # fmt: skip

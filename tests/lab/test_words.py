@@ -1,4 +1,4 @@
-"""What an engineer reads and sees."""
+"""The text and charts of a lab report."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_what_the_prediction_misses():
     assert "TCP sends a lost packet again" in describe(FOUND)[-1]
     right = replace(LOSSY, measured=LOSSY.predicted)
     assert "TCP" not in describe(replace(FOUND, forecasts=[right]))[-1]
-    busy = replace(LOSSY, measured=[0.005] * 97 + [0.012] * 3)  # too short for a packet that was sent again
+    busy = replace(LOSSY, measured=[0.005] * 97 + [0.012] * 3)  # too short for a retransmission
     assert "TCP" not in describe(replace(FOUND, forecasts=[busy]))[-1]
 
 

@@ -1,5 +1,7 @@
-"""What every physical store must do. A store's test module subclasses ``Conformance`` and gives the
-``store`` fixture: an empty, opened store."""
+"""Conformance tests for physical stores.
+
+The test module of a store subclasses ``Conformance`` and provides the ``store`` fixture: an empty, open store.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +20,9 @@ NAMES = ["a", "b", "a-", "a0", "ab", "é", "é0", "日本", "\U0001f600", "~", "
 
 
 def listing(model: dict[str, bytes], prefix: str, after: str, limit: int) -> list[str]:
-    """The contract of ``list``, spelled out over a dict."""
-    below = [key[len(prefix) :] for key in model if key.startswith(prefix) and key != prefix]
-    names = {head + slash for head, slash, _ in (key.partition("/") for key in below)}
+    """Return what ``list`` must return for the contents of ``model``."""
+    relative_keys = [key[len(prefix) :] for key in model if key.startswith(prefix) and key != prefix]
+    names = {head + slash for head, slash, _ in (key.partition("/") for key in relative_keys)}
     ordered = sorted((n for n in names if n.encode() > after.encode()), key=str.encode)
     return ordered[:limit] if limit else ordered
 
@@ -106,8 +108,8 @@ class Conformance:
         assert await store.list("b/a/") == ["1"]
 
     async def test_commits_take_effect_in_the_order_of_the_calls(self, store: Physical) -> None:
-        waits = [store.commit({"k": str(i).encode(), f"k{i}": b"", f"k{i - 1}": None}) for i in range(200)]
-        await asyncio.gather(*waits)
+        commits = [store.commit({"k": str(i).encode(), f"k{i}": b"", f"k{i - 1}": None}) for i in range(200)]
+        await asyncio.gather(*commits)
         assert await store.get("k") == b"199"
         assert await store.list("") == ["k", "k199"]
 
@@ -133,15 +135,15 @@ class Conformance:
         assert await store.get("k") == b"abandoned"
 
     async def test_close_finishes_what_was_given(self, store: Physical) -> None:
-        waits = [asyncio.ensure_future(store.commit({f"k{i}": b""})) for i in range(20)]
+        commits = [asyncio.ensure_future(store.commit({f"k{i}": b""})) for i in range(20)]
         await store.close()
-        assert all(wait.done() and wait.exception() is None for wait in waits)
+        assert all(commit.done() and commit.exception() is None for commit in commits)
         with pytest.raises(StoreError):
             await store.commit({"late": b""})
 
     @pytest.mark.parametrize("seed", range(4))
     async def test_like_a_dict(self, store: Physical, seed: int) -> None:
-        """Random batches and reads, against the contract over a dict."""
+        """Compare random batches and reads with a dict as the model."""
         rng = random.Random(seed)
         model: dict[str, bytes] = {}
 

@@ -1,4 +1,4 @@
-"""Simple parts around a store, for tests of something else."""
+"""Simple test doubles for ciphers and stores."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class PlainCipher:
 
 
 class FailingStore(InmemStore):
-    """A store that refuses commits while ``failing``."""
+    """A store that rejects commits while ``failing`` is true."""
 
     failing = False
 

@@ -1,4 +1,4 @@
-"""What the barrier stores opens only where it was put, and only with the keyring that made it."""
+"""A barrier entry can be decrypted only under its original storage key, and only with the keyring that encrypted it."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ async def barrier(store: InmemStore) -> Barrier:
 async def test_layout(barrier: Barrier) -> None:
     entry = barrier.encrypt("a/b", b"hello")
     assert entry[:5] == b"\0\0\0\x01\x01"
-    assert len(entry) == 5 + 5 + 12 + 16  # with the head, the nonce and the tag
+    assert len(entry) == 5 + 5 + 12 + 16  # plus header, nonce and tag
     assert entry[5:17] != barrier.encrypt("a/b", b"hello")[5:17]
     assert barrier.decrypt("a/b", entry) == b"hello"
 
@@ -66,14 +66,14 @@ async def test_every_changed_byte_is_noticed(barrier: Barrier) -> None:
     entry = barrier.encrypt("a/b", b"hello")
     for index in range(len(entry)):
         for flip in (0x01, 0x80, 0xFF):
-            wrong = bytearray(entry)
-            wrong[index] ^= flip
+            tampered = bytearray(entry)
+            tampered[index] ^= flip
             with pytest.raises(CorruptEntry, match="'a/b' failed authentication"):
-                barrier.decrypt("a/b", bytes(wrong))
+                barrier.decrypt("a/b", bytes(tampered))
 
 
 async def test_header_of_another_term_is_noticed_even_with_its_key(barrier: Barrier) -> None:
-    """A term number that exists does not help: it is authenticated too."""
+    """Substituting another valid term number fails, because the header is authenticated too."""
     entry = barrier.encrypt("a", b"x")
     await barrier.rotate(NOW)
     with pytest.raises(CorruptEntry):
@@ -144,10 +144,10 @@ async def test_rotation_keeps_old_entries_readable(store: InmemStore, barrier: B
     assert barrier.encrypt("a", b"")[:4] == b"\0\0\0\x02"
     assert barrier.decrypt("a", old) == b"old"
     assert barrier.keyring.active_term.installed == NOW + 5
-    again = Barrier(store)
-    await again.unseal(ROOT_KEY)
-    assert again.decrypt("a", old) == b"old"
-    assert again.decrypt("a", barrier.encrypt("a", b"new")) == b"new"
+    restarted = Barrier(store)
+    await restarted.unseal(ROOT_KEY)
+    assert restarted.decrypt("a", old) == b"old"
+    assert restarted.decrypt("a", barrier.encrypt("a", b"new")) == b"new"
 
 
 async def test_rekey_replaces_the_root_key(store: InmemStore, barrier: Barrier) -> None:
@@ -158,11 +158,11 @@ async def test_rekey_replaces_the_root_key(store: InmemStore, barrier: Barrier) 
     assert other is not None
     assert barrier.decrypt("core/other", other) == b"plain"
     assert barrier.decrypt("a", entry) == b"x"
-    again = Barrier(store)
+    restarted = Barrier(store)
     with pytest.raises(WrongRootKey):
-        await again.unseal(ROOT_KEY)
-    await again.unseal(b"n" * 32)
-    assert again.decrypt("a", entry) == b"x"
+        await restarted.unseal(ROOT_KEY)
+    await restarted.unseal(b"n" * 32)
+    assert restarted.decrypt("a", entry) == b"x"
 
 
 async def test_a_term_that_could_not_be_stored_is_not_used() -> None:
@@ -182,13 +182,13 @@ async def test_counting(store: InmemStore, barrier: Barrier) -> None:
     assert barrier.encryptions == 5
     assert barrier.keyring.active_term.encryptions == 0
     await barrier.store_encryptions()
-    again = Barrier(store)
-    await again.unseal(ROOT_KEY)
-    assert again.encryptions == 5
-    again.encrypt("a", b"")
-    await again.rotate(NOW)
-    assert again.encryptions == 0
-    assert again.keyring.terms[1].encryptions == 6
+    restarted = Barrier(store)
+    await restarted.unseal(ROOT_KEY)
+    assert restarted.encryptions == 5
+    restarted.encrypt("a", b"")
+    await restarted.rotate(NOW)
+    assert restarted.encryptions == 0
+    assert restarted.keyring.terms[1].encryptions == 6
 
 
 async def test_store_encryptions_writes_only_news(store: InmemStore, barrier: Barrier) -> None:
@@ -278,8 +278,10 @@ async def test_concurrent_changes_lose_no_term(slow: tuple[SlowStore, Barrier]) 
 
 
 async def test_cancelled_rekey_is_finished(slow: tuple[SlowStore, Barrier]) -> None:
-    """Were the old root key kept in memory, the next rotation would store a keyring that the new
-    one, which the seal now wraps, cannot open."""
+    """If the old root key stayed in memory, the next rotation would use it to encrypt the keyring.
+
+    The new root key, which the seal now wraps, could not decrypt that keyring.
+    """
     store, barrier = slow
     rekey = asyncio.ensure_future(barrier.rekey(b"n" * 32))
     await store.committing.wait()
@@ -304,16 +306,16 @@ async def test_sealed_during_a_change_stays_sealed(slow: tuple[SlowStore, Barrie
 
 
 async def test_unsealed_again_during_a_rekey(slow: tuple[SlowStore, Barrier]) -> None:
-    """Opening waits for the change, rather than with the old root key overwrite it later."""
+    """Unsealing waits for the rekey, so that it cannot later overwrite the keyring using the old root key."""
     store, barrier = slow
     rekey = asyncio.ensure_future(barrier.rekey(b"n" * 32))
     await store.committing.wait()
     barrier.seal()
-    opening = asyncio.ensure_future(barrier.unseal(ROOT_KEY))
+    unsealing = asyncio.ensure_future(barrier.unseal(ROOT_KEY))
     store.finish()
     await rekey
     with pytest.raises(WrongRootKey):
-        await opening
+        await unsealing
 
 
 async def test_node_that_missed_a_change_cannot_undo_it(store: InmemStore, barrier: Barrier) -> None:
@@ -352,7 +354,7 @@ async def test_standby_takes_over_the_count(store: InmemStore, barrier: Barrier)
 
 
 async def test_entry_of_another_version_is_refused(barrier: Barrier) -> None:
-    """Even one made with the right key: only what this version writes is read."""
+    """Other format versions are rejected even if the entry was encrypted with the right key."""
     aead = AESGCM(barrier.keyring.active_term.key)
     entry = encrypt_entries(aead, b"\0\0\0\x01\x02", {"a": b"x"})["a"]
     with pytest.raises(CorruptEntry):
@@ -383,7 +385,7 @@ async def test_changes_of_the_keyring_are_announced(barrier: Barrier) -> None:
 async def test_a_rekey_succeeds_if_only_the_confirmation_was_lost(
     store: InmemStore, barrier: Barrier, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Otherwise nobody would be given the shares of the key that is now stored."""
+    """Otherwise the shares of the key that is now stored would never be returned."""
     commit = store.commit
 
     async def commit_and_disconnect(batch):

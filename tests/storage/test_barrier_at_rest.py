@@ -113,7 +113,7 @@ async def test_each_nonce_is_fresh_randomness_from_the_system(barrier, writes, m
     nonces = [entry[5:17] for _, entry in barrier.physical.written]
     assert len(nonces) == 3 * (4 + sum(value is not None for value in writes.values()))
     assert len(set(nonces)) == len(nonces)
-    assert set(nonces) <= {chunk[at : at + 12] for chunk in drawn for at in range(0, len(chunk), 12)}
+    assert set(nonces) <= {chunk[offset : offset + 12] for chunk in drawn for offset in range(0, len(chunk), 12)}
 
 
 async def test_the_copy_of_the_root_key_is_encrypted_with_the_active_term(barrier):

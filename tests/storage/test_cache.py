@@ -83,7 +83,7 @@ def test_clear() -> None:
 
 
 def test_counts_the_memory_it_takes() -> None:
-    """Within a fifth of what the allocator says, for entries of the usual size."""
+    """For typical entries, the estimated size is within about 20% of the memory actually allocated."""
     cache = Cache(1 << 30)
     tracemalloc.start()
     try:

@@ -26,18 +26,18 @@ def checkpoints(store: SqliteStore) -> Checkpoints:
 
 
 async def test_commits_go_on_while_the_log_is_moved(store: SqliteStore, monkeypatch: pytest.MonkeyPatch) -> None:
-    moving = asyncio.Event()
+    checkpointing = asyncio.Event()
     done = asyncio.Event()
-    real = checkpoints(store)._move
+    real_move = checkpoints(store)._move
 
     async def move() -> int:
-        moving.set()
+        checkpointing.set()
         await done.wait()
-        return await real()
+        return await real_move()
 
     monkeypatch.setattr(checkpoints(store), "_move", move)
     await store.commit({"a": os.urandom(1 << 20)})
-    await moving.wait()
+    await checkpointing.wait()
     await store.commit({"b": b"1"})
     assert await store.get("b") == b"1"
     done.set()
@@ -54,12 +54,12 @@ async def test_log_that_cannot_be_moved_loses_nothing(
         patch.setattr(checkpoints(store)._mover, "move", broken)
         for _ in range(3):
             await store.commit({"a": os.urandom(1 << 20)})
-        if (moving := checkpoints(store)._moving) is not None:
-            await moving
+        if (checkpointing := checkpoints(store)._moving) is not None:
+            await checkpointing
     assert "disk I/O error" in caplog.text
     value = await store.get("a")
     await store.close()
-    again = SqliteStore(tmp_path / "caveau.db")
-    await again.open()
-    assert await again.get("a") == value
-    await again.close()
+    reopened = SqliteStore(tmp_path / "caveau.db")
+    await reopened.open()
+    assert await reopened.get("a") == value
+    await reopened.close()

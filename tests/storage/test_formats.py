@@ -1,4 +1,4 @@
-"""This Caveau opens what older ones have stored, and finds everything: ``formats/`` has stores of each format."""
+"""This version reads everything that older versions stored. ``formats/`` holds stores of each format."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def raft(stored: Path, folder: Path, _: pytest.FixtureRequest) -> Options:
 
 
 def member(stored: Path, folder: Path, _: pytest.FixtureRequest) -> Options:
-    """Of three, that is to go on alone."""
+    """Unpack one member of a three-node cluster, and recover it as a single-node cluster."""
     unpack(stored / "member.tar.xz", folder)
     force(folder, [Member("b", "127.0.0.1:8201")])
     return {"path": str(folder), "node_id": "b"}
@@ -58,31 +58,31 @@ def postgresql(stored: Path, folder: Path, request: pytest.FixtureRequest) -> Op
 
 @pytest.fixture(params=["1", "2"])
 def stored(request: pytest.FixtureRequest) -> Path:
-    """The folder of a format."""
+    """The directory with the stores of one format."""
     return FORMATS / request.param
 
 
 @pytest.fixture
 def made(stored: Path) -> dict[str, dict[str, str]]:
-    """What it takes to open each store, and to find what is in it."""
-    found: dict[str, dict[str, str]] = json.loads((stored / "made.json").read_text())
-    return found
+    """The values needed to unseal each store and verify its contents."""
+    values: dict[str, dict[str, str]] = json.loads((stored / "made.json").read_text())
+    return values
 
 
-async def check(server: Server, made: dict[str, str]) -> None:
-    """Open ``server``, and find everything."""
-    server.keys, server.root = [made["key"]], made["root"]
-    server.clock.now = float(made["time"]) + 1
+async def check(server: Server, generated: dict[str, str]) -> None:
+    """Unseal ``server`` and verify all the sample data."""
+    server.keys, server.root = [generated["key"]], generated["root"]
+    server.clock.now = float(generated["time"]) + 1
     await server.unseal()
     async with serving(server) as http:
 
-        async def ask(verb: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, Any]:
-            answer = await http.ask(verb, path, body, headers.pop("x-vault-token"), **headers)
-            return answer.status, answer.json if answer.body else None
+        async def send(verb: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, Any]:
+            response = await http.ask(verb, path, body, headers.pop("x-vault-token"), **headers)
+            return response.status, response.json if response.body else None
 
-        client = Client(ask, server.root, server.clock.time, made)
+        client = Client(send, server.root, server.clock.time, generated)
         for kind in KINDS:
-            await kind.find(client)
+            await kind.verify(client)
 
 
 @pytest.mark.parametrize("kind", [sqlite, raft, member, postgresql])

@@ -1,4 +1,4 @@
-"""The released version finds everything that this one has stored: whoever does not like an upgrade can go back."""
+"""The released version can read everything that this version stores, so an upgrade can be rolled back."""
 
 from __future__ import annotations
 
@@ -29,22 +29,22 @@ def released(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
 
 @pytest.fixture(scope="module")
 def stored(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str, dict[str, str]]:
-    """The folder of a server that was filled and killed, its address, and what it takes to find everything."""
+    """The directory and address of a server that was filled and killed, and the values needed to verify its data."""
     home = tmp_path_factory.mktemp("filled") / "server"
-    with server(home, "sqlite", f'path = "{home}/data"') as (running, made):
-        return home, running.address, made
+    with server(home, "sqlite", f'path = "{home}/data"') as (running, generated):
+        return home, running.address, generated
 
 
-async def find(address: str, made: dict[str, str]) -> None:
+async def find(address: str, generated: dict[str, str]) -> None:
     async with aiohttp.ClientSession(address) as session:
 
-        async def ask(verb: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, Any]:
-            async with session.request(verb, path, json=body, headers=headers) as answer:
-                return answer.status, json.loads(await answer.read() or b"null")
+        async def send(verb: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, Any]:
+            async with session.request(verb, path, json=body, headers=headers) as response:
+                return response.status, json.loads(await response.read() or b"null")
 
-        client = Client(ask, made["root"], lambda: float(made["time"]) + 1, made)
+        client = Client(send, generated["root"], lambda: float(generated["time"]) + 1, generated)
         for kind in KINDS:
-            await kind.find(client)
+            await kind.verify(client)
 
 
 def unseal(address: str, key: str) -> None:
@@ -54,17 +54,17 @@ def unseal(address: str, key: str) -> None:
 
 
 def test_the_released_version_heeds_what_later_versions_add_to_tokens(released: list[str]) -> None:
-    """It ignores what can be ignored. A token with a restriction that it does not know is used up for it."""
+    """It ignores optional fields, and treats a token with an unknown restriction as used up."""
     entry = TokenEntry("", ("default",), "auth/token/create", 5.0, num_uses=3)
     lines = [entry._replace(later=later).dump() for later in ({}, {"colour?": "red"}, {"only_on": "mondays"})]
     load = "[TokenEntry.load('', line).num_uses for line in sys.stdin.buffer]"
-    program = f"import sys; from caveau.server.tokens.entry import TokenEntry; print({load})"
-    done = subprocess.run([*released[:-2], "-c", program], input=b"\n".join(lines), capture_output=True, check=True)
-    assert done.stdout == b"[3, 3, -1]\n"
+    script = f"import sys; from caveau.server.tokens.entry import TokenEntry; print({load})"
+    result = subprocess.run([*released[:-2], "-c", script], input=b"\n".join(lines), capture_output=True, check=True)
+    assert result.stdout == b"[3, 3, -1]\n"
 
 
 def test_the_released_version_opens_the_store(released: list[str], stored: tuple[Path, str, dict[str, str]]) -> None:
-    home, address, made = stored
+    home, address, generated = stored
     with _running([*released, "server", f"-config={home}/server.hcl"], address, "", home):
-        unseal(address, made["key"])
-        asyncio.run(find(address, made))
+        unseal(address, generated["key"])
+        asyncio.run(find(address, generated))

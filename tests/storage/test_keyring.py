@@ -1,4 +1,4 @@
-"""A keyring is a value: rotation adds a term, and a stored one reads back the same."""
+"""A keyring is immutable: rotation returns one with an extra term, and serialization round-trips."""
 
 from __future__ import annotations
 

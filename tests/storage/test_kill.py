@@ -1,4 +1,4 @@
-"""SIGKILL at any moment loses nothing acknowledged and leaves no batch half there."""
+"""SIGKILL at any moment loses no acknowledged write and leaves no partial batch."""
 
 from __future__ import annotations
 
@@ -16,6 +16,10 @@ WRITERS = 8
 
 
 async def check(kind: str, path: Path, acknowledged: dict[int, int]) -> None:
+    """Assert that each writer's last batch is complete and not older than its acknowledged one.
+
+    Updates ``acknowledged`` with the batch numbers that are stored.
+    """
     store = await opened(kind, path)
     try:
         for w in range(WRITERS):

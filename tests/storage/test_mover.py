@@ -1,5 +1,8 @@
-"""No checkpoint begins with nothing to move: older versions of SQLite lose rows then, if another connection commits at
-that moment. That takes some 10,000 attempts to see, so each checkpoint is looked at as it begins."""
+"""No checkpoint starts when there are no pages to copy.
+
+Older versions of SQLite lose rows in that case if another connection commits at the same moment. Reproducing this takes
+about 10,000 attempts, so these tests inspect each checkpoint as it starts instead.
+"""
 
 from __future__ import annotations
 
@@ -21,25 +24,25 @@ from caveau.storage.sqlite import SqliteStore
 
 @pytest.fixture
 def begun(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[tuple[int, int]]]:
-    """Of each checkpoint that has begun: how many pages SQLite's log held, and how many of them were moved before."""
-    found: list[tuple[int, int]] = []
-    indexes: list[int] = []  # to close one would take away the locks that SQLite has on it
+    """For each checkpoint that started: the number of pages in the WAL, and how many of them were already copied."""
+    checkpoints: list[tuple[int, int]] = []
+    indexes: list[int] = []  # Closing one early would release SQLite's locks on the file.
     connect = sqlite3.connect
 
-    def look(statement: str) -> None:
+    def trace(statement: str) -> None:
         if "wal_checkpoint" in statement:
             if not indexes:
                 indexes.append(os.open(next(tmp_path.glob("**/*-shm")), os.O_RDONLY))
             header = os.pread(indexes[0], 100, 0)  # https://sqlite.org/walformat.html#the_wal_index_file_format
-            found.append((*struct.unpack_from("=I", header, 16), *struct.unpack_from("=I", header, 96)))
+            checkpoints.append((*struct.unpack_from("=I", header, 16), *struct.unpack_from("=I", header, 96)))
 
-    def watched(*arguments: Any, **options: Any) -> sqlite3.Connection:
+    def traced_connect(*arguments: Any, **options: Any) -> sqlite3.Connection:
         connection = connect(*arguments, **options)
-        connection.set_trace_callback(look)
+        connection.set_trace_callback(trace)
         return connection
 
-    monkeypatch.setattr(sqlite3, "connect", watched)
-    yield found
+    monkeypatch.setattr(sqlite3, "connect", traced_connect)
+    yield checkpoints
     for index in indexes:
         os.close(index)
 
@@ -53,30 +56,30 @@ def test_a_node_stores_while_it_checkpoints(begun: list[tuple[int, int]], tmp_pa
         while storing:
             machine.checkpoint()
 
-    beside = Thread(target=checkpoint)
-    beside.start()
+    checkpointer = Thread(target=checkpoint)
+    checkpointer.start()
     for number in range(300):
         machine.apply(to_updates([Entry(commands.encode_batch({f"k{number}": b"v"}), machine.index + 1, 1)]))
         machine.flush()
     storing = False
-    beside.join()
+    checkpointer.join()
     machine.checkpoint()
     machine.checkpoint()
     assert begun
-    assert [each for each in begun if each[0] and each[0] <= each[1]] == []
+    assert [pages for pages in begun if pages[0] and pages[0] <= pages[1]] == []
     assert machine.table is not None
     assert [number for number in range(300) if machine.table.get(f"k{number}") is None] == []
     machine.close()
 
 
 async def test_a_store_is_told_to_remove_what_is_not_there(begun: list[tuple[int, int]], tmp_path: Path) -> None:
-    """Such a commit writes nothing into the log."""
+    """Such a commit writes nothing to the WAL."""
     store = SqliteStore(tmp_path)
     await store.open()
-    keys = [str(number) for number in range(200)]  # so many that their commit is followed by a checkpoint
+    keys = [str(number) for number in range(200)]  # enough to trigger a checkpoint after the commit
     await store.commit(dict.fromkeys(keys, b"v"))
     for _ in range(5):
         await store.commit(dict.fromkeys(keys, None))
     await store.close()
     assert begun
-    assert [each for each in begun if each[0] and each[0] <= each[1]] == []
+    assert [pages for pages in begun if pages[0] and pages[0] <= pages[1]] == []

@@ -1,4 +1,4 @@
-"""Messages that GnuPG, a second implementation, decrypts; keys that cannot be used are refused."""
+"""GnuPG, as a second implementation, decrypts our messages. Unusable keys are rejected."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ needs_gpg = pytest.mark.skipif(shutil.which("gpg") is None, reason="needs gpg (D
 
 @contextlib.contextmanager
 def keyring(home: Path) -> Iterator[None]:
-    """A home for GnuPG, whose agent would go on running after the test."""
+    """Prepare a GnuPG home directory, and stop its agent on exit so that it does not outlive the test."""
     home.chmod(0o700)
     try:
         yield

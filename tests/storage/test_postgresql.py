@@ -27,7 +27,7 @@ def database(postgresql: Cluster) -> str:
 
 @pytest.fixture
 def url(postgresql: Cluster, database: str) -> str:
-    """Of an empty database."""
+    """The URL of an empty database."""
     postgresql.psql("SET client_min_messages = error; DROP TABLE IF EXISTS caveau_store, caveau_leader", database)
     return postgresql.url(database)
 
@@ -119,7 +119,7 @@ async def test_two_stores_can_share_a_database(store: PostgresqlStore, url: str)
 
 
 async def test_a_server_that_lost_the_lead_cannot_write(store: PostgresqlStore, psql: Psql) -> None:
-    """Its connection, and so the lock, may be there still: the epoch says that another has led."""
+    """The server may still hold its connection and the lock, but the epoch shows that another server has led."""
     await store.commit({"k": b"before"})
     await psql("UPDATE caveau_leader SET epoch = epoch + 1")
     with pytest.raises(StoreError, match="another server has taken the lead"):
@@ -130,7 +130,7 @@ async def test_a_server_that_lost_the_lead_cannot_write(store: PostgresqlStore, 
     assert await psql("SELECT convert_from(value, 'UTF8') FROM caveau_store") == "before"
 
 
-# Each is told in a transaction of its own: one with KILL in it would end after the store is connected again.
+# Each change runs in its own transaction. If it shared one with KILL, it could commit after the store reconnects.
 
 
 async def test_a_server_stops_if_another_has_led_in_the_meantime(store: PostgresqlStore, psql: Psql) -> None:
@@ -155,7 +155,7 @@ async def test_a_server_with_standbys_stops_if_it_cannot_reach_the_database(url:
             await asyncio.to_thread(postgresql.start)
 
 
-# Connections that break
+# Broken connections
 
 
 async def test_connections_are_made_again(store: PostgresqlStore, psql: Psql) -> None:
@@ -180,7 +180,7 @@ async def test_no_connection_outlives_the_store(url: str, psql: Psql, breaks: bo
             await asyncio.sleep(0)
     for error in await asyncio.gather(*reads, return_exceptions=True):
         assert error == b"v" or isinstance(error, StoreError)
-    gc.collect()  # what was left open is reported, and fails the test
+    gc.collect()  # A leaked connection warns, which fails the test.
     while await psql(f"SELECT count(*) {OPEN}") != "0":
         pass
 
@@ -194,10 +194,10 @@ async def write(store: PostgresqlStore, name: str, acknowledged: dict[str, int],
 
 @pytest.mark.parametrize("mode", ["terminate", "fast", "immediate"])
 async def test_a_restart_of_the_database_is_only_a_delay(url: str, postgresql: Cluster, psql: Psql, mode: str) -> None:
-    """No commit fails, none is lost, none is half there: after the break it is known which was written."""
+    """No commit fails, is lost or is partially applied, because the store determines its outcome on reconnect."""
     acknowledged: dict[str, int] = {}
     stop = asyncio.Event()
-    async with opened(url, patience=60) as store:  # a busy machine takes long to recover the database
+    async with opened(url, patience=60) as store:  # Recovery is slow on a busy machine.
         async with asyncio.TaskGroup() as tasks:
             for i in range(8):
                 tasks.create_task(write(store, str(i), acknowledged, stop))
@@ -221,14 +221,14 @@ async def test_the_outcome_of_a_commit_is_found_out_after_a_lost_connection(
     store: PostgresqlStore, psql: Psql, monkeypatch: pytest.MonkeyPatch, written: bool
 ) -> None:
     await store.commit({"k": b"before"})
-    real, left = writer.rows, [1]
+    real_rows, failures_left = writer.rows, [1]
 
     async def rows(connection: Any, statement: str, *values: object) -> Sequence[Any]:
-        if "fence" not in statement or not left:
-            return await real(connection, statement, *values)
-        left.pop()
+        if "fence" not in statement or not failures_left:
+            return await real_rows(connection, statement, *values)
+        failures_left.pop()
         if written:
-            await real(connection, statement, *values)
+            await real_rows(connection, statement, *values)
         raise ConnectionResetError("cut")
 
     before = int(await psql("SELECT commits FROM caveau_leader"))
@@ -245,18 +245,18 @@ async def test_a_commit_with_an_unknown_outcome_raises_an_error(url: str, postgr
         await store.commit({"k": b"before"})
         lock = "BEGIN; LOCK TABLE caveau_store IN EXCLUSIVE MODE; SELECT pg_sleep(60)"
         holding = asyncio.create_task(asyncio.to_thread(postgresql.psql, lock, database))
-        held = "SELECT true FROM pg_locks WHERE mode = 'ExclusiveLock' AND relation IS NOT NULL"
-        while "t" not in await asyncio.to_thread(postgresql.psql, held, database):  # noqa: ASYNC110
+        lock_query = "SELECT true FROM pg_locks WHERE mode = 'ExclusiveLock' AND relation IS NOT NULL"
+        while "t" not in await asyncio.to_thread(postgresql.psql, lock_query, database):  # noqa: ASYNC110
             await asyncio.sleep(0.01)
-        waits = [asyncio.ensure_future(store.commit({"k": b"after"}))]
+        commits = [asyncio.ensure_future(store.commit({"k": b"after"}))]
         await asyncio.sleep(0)
-        waits.append(asyncio.ensure_future(store.commit({"other": b"behind"})))
+        commits.append(asyncio.ensure_future(store.commit({"other": b"behind"})))
         await asyncio.to_thread(postgresql.stop, "immediate")
         try:
             with pytest.raises(OutcomeUnknown, match="not known"):
-                await waits[0]
+                await commits[0]
             with pytest.raises(StoreError):
-                await waits[1]
+                await commits[1]
             with pytest.raises(StoreUnreachable, match="127"):
                 await store.get("k")
         finally:
@@ -325,7 +325,7 @@ async def test_an_abandoned_read_leaves_the_store_as_it_was(store: PostgresqlSto
     assert await store.get("k") == b"v"
 
 
-# What it does with the database
+# Database usage
 
 
 async def test_commits_that_wait_are_written_together(store: PostgresqlStore, psql: Psql) -> None:
@@ -390,15 +390,15 @@ async def test_tables_are_not_made_where_they_must_not_be(url: str, psql: Psql) 
 async def test_errors_in_the_url_are_reported_without_the_password(
     postgresql: Cluster, database: str, url: str
 ) -> None:
-    wrong = {
+    expected_errors = {
         postgresql.url(database, password="hunter2"): "password is wrong",
         postgresql.url("nowhere", password="secret-of-the-database"): "no such database",
         url.replace(str(postgresql.port), "1"): "cannot be reached",
         url + "?sslmode=hunter2": "sslmode",
     }
-    for each, text in wrong.items():
+    for bad_url, text in expected_errors.items():
         with pytest.raises((StoreError, InvalidRequest), match=text) as failure:
-            await PostgresqlStore(each).open()
+            await PostgresqlStore(bad_url).open()
         assert "hunter2@" not in str(failure.value)
         assert "secret-of" not in str(failure.value)
 
@@ -414,9 +414,9 @@ async def test_a_user_that_may_not_make_tables(url: str, psql: Psql, postgresql:
 
 async def test_a_store_that_is_not_open_says_so(url: str) -> None:
     store = PostgresqlStore(url)
-    for asked in (store.get("k"), store.list(""), store.read_ahead(["k"]), store.commit({})):
+    for operation in (store.get("k"), store.list(""), store.read_ahead(["k"]), store.commit({})):
         with pytest.raises(StoreError, match="not open"):
-            await asked
+            await operation
 
 
 @pytest.mark.parametrize(
@@ -443,6 +443,8 @@ def test_settings() -> None:
 
 def test_the_tables_that_the_documentation_shows_are_these() -> None:
     text = (Path(caveau.__file__).parent / "docs" / "storage.md").read_text()
-    shown = text.split("```sql\n")[1].split("```")[0]
-    made = PostgresqlStore("postgres://db/x").statements
-    assert [line.rstrip(";") for line in shown.splitlines()] == [each.replace('"', "") for each in made]
+    documented = text.split("```sql\n")[1].split("```")[0]
+    statements = PostgresqlStore("postgres://db/x").statements
+    assert [line.rstrip(";") for line in documented.splitlines()] == [
+        statement.replace('"', "") for statement in statements
+    ]

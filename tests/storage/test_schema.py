@@ -1,4 +1,4 @@
-"""Where SQLite stores keep long values, and what becomes of stores that have them elsewhere."""
+"""How SQLite stores keep large values, and the conversion of older stores."""
 
 from __future__ import annotations
 
@@ -36,19 +36,19 @@ OLD = {
 def old(tmp_path: Path) -> Path:
     """A store of format 1."""
     path = tmp_path / "old.db"
-    with closing(sqlite3.connect(path)) as made:
-        made.executescript(FORMAT_1)
-        made.executemany("INSERT INTO batch VALUES (?, ?)", OLD.items())
-        made.commit()
+    with closing(sqlite3.connect(path)) as connection:
+        connection.executescript(FORMAT_1)
+        connection.executemany("INSERT INTO batch VALUES (?, ?)", OLD.items())
+        connection.commit()
     return path
 
 
 def numbers(path: Path) -> tuple[int, int]:
-    """How many values have a row of their own, and how many rows there are for such values."""
+    """Return the number of keys whose value is stored separately, and the number of rows in ``large``."""
     with closing(sqlite3.connect(path)) as reader:
-        ((apart,),) = reader.execute("SELECT count(*) FROM kv WHERE typeof(v) = 'integer'")
+        ((references,),) = reader.execute("SELECT count(*) FROM kv WHERE typeof(v) = 'integer'")
         ((rows,),) = reader.execute("SELECT count(*) FROM large")
-        return apart, rows
+        return references, rows
 
 
 async def test_a_long_value_leaves_nothing_behind(tmp_path: Path) -> None:
@@ -95,7 +95,7 @@ async def test_an_old_store_is_converted_when_it_is_opened(old: Path) -> None:
 
 @pytest.mark.slow
 def test_a_conversion_survives_a_kill_at_any_statement(old: Path) -> None:
-    """The child kills itself before its n-th statement, and converts what the children before it have left."""
+    """Each child kills itself before its n-th statement, and resumes the conversion from the previous child."""
     script = """
 import os, signal, sqlite3, sys
 from caveau.storage.schema import convert
@@ -111,9 +111,9 @@ convert(connection)
 """
     killed = 0
     for number in (1, 2, 4, 8, 12, 16, 5, 8, 9, 10, 11, 1000):
-        ended = subprocess.run([sys.executable, "-c", script, old, str(number)], check=False)
-        killed += ended.returncode == -signal.SIGKILL
-    assert ended.returncode == 0
+        result = subprocess.run([sys.executable, "-c", script, old, str(number)], check=False)
+        killed += result.returncode == -signal.SIGKILL
+    assert result.returncode == 0
     assert killed > 6
     with closing(sqlite3.connect(old)) as reader:
         assert version(reader) == FORMAT

@@ -1,4 +1,4 @@
-"""Any threshold of shares gives the secret back; fewer give nothing; wrong parts are refused."""
+"""Any threshold of shares recovers the secret, fewer reveal nothing, and invalid shares are rejected."""
 
 from __future__ import annotations
 
@@ -43,8 +43,7 @@ def test_largest_split() -> None:
 
 
 def test_fewer_shares_fit_every_secret() -> None:
-    """Two of three-threshold shares leave each byte of the secret as likely as any other: for
-    every candidate there is a third share that yields it."""
+    """With a threshold of three, two shares reveal nothing: every secret is possible for some third share."""
     first, second, _ = split(b"\x2a", 3, 3)
     reached = {combine([first, second, bytes((y, 7))]) for y in range(256)}
     assert len(reached) == 256
@@ -89,6 +88,6 @@ def test_combine_refuses(parts: list[bytes], text: str) -> None:
 def test_a_changed_share_changes_the_secret() -> None:
     parts = split(b"secret", 3, 2)
     for index, bit in itertools.product(range(6), range(8)):
-        wrong = bytearray(parts[0])
-        wrong[index] ^= 1 << bit
-        assert combine([bytes(wrong), parts[1]]) != b"secret"
+        tampered = bytearray(parts[0])
+        tampered[index] ^= 1 << bit
+        assert combine([bytes(tampered), parts[1]]) != b"secret"

@@ -1,4 +1,4 @@
-"""Files that are no snapshots of Caveau."""
+"""Files that are not Caveau snapshots."""
 
 from __future__ import annotations
 

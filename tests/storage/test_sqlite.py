@@ -123,10 +123,10 @@ async def test_full_disk_fails_the_commit_and_those_behind_it(store: SqliteStore
     await store.commit({"k": b"before"})
     limit = await wal_size(tmp_path) + 20_000
     with file_size_limit(limit):
-        waits = [store.commit({"k": bytes(1 << 20), "other": b""})]
+        commits = [store.commit({"k": bytes(1 << 20), "other": b""})]
         await asyncio.sleep(0)  # it is being written now, and the next one queues behind it
-        waits.append(store.commit({"k": b"behind"}))
-        results = await asyncio.gather(*waits, return_exceptions=True)
+        commits.append(store.commit({"k": b"behind"}))
+        results = await asyncio.gather(*commits, return_exceptions=True)
     assert all(isinstance(r, StoreError) and "disk" in str(r) for r in results), results
     assert await store.get("k") == b"before"
     assert await store.get("other") is None
@@ -151,7 +151,7 @@ async def test_group_that_fails_between_its_statements_is_rolled_back(store: Sql
 
 
 async def test_page_limit_reads_as_a_full_disk(store: SqliteStore) -> None:
-    """SQLITE_FULL proper, which a write that meets ENOSPC gives."""
+    """The page limit causes a real SQLITE_FULL, the same error as a write that hits ENOSPC."""
     assert store._writer is not None
     await store._writer.execute("PRAGMA max_page_count = 10")
     with pytest.raises(StoreError, match="disk is full"):
@@ -161,7 +161,7 @@ async def test_page_limit_reads_as_a_full_disk(store: SqliteStore) -> None:
 
 
 async def test_a_start_on_a_full_disk_does_not_blame_the_disk(tmp_path: Path) -> None:
-    """SQLite calls this an I/O error, and people would look for another disk."""
+    """SQLite reports this as an I/O error, which would suggest a hardware fault."""
     async with opened(tmp_path) as store:
         await store.commit({"k": b"v"})
     with file_size_limit(20_000), pytest.raises(StoreError, match="the disk is full"):
@@ -230,7 +230,7 @@ async def test_newer_schema_is_refused(tmp_path: Path) -> None:
 
 
 async def test_wal_stays_bounded(store: SqliteStore, tmp_path: Path) -> None:
-    """At 8 MB the log starts over, though the writer never rests."""
+    """The WAL restarts at 8 MB, even though the writer never pauses."""
     for i in range(60):
         await store.commit({f"k{i % 7}": os.urandom(400_000)})
         await store.get("k0")
@@ -249,7 +249,7 @@ async def test_interrupted_listing_does_not_pin_a_snapshot(store: SqliteStore, t
 
 
 async def test_million_key_folder_costs_a_step(store: SqliteStore) -> None:
-    """Counted in SQLite's own steps, not in seconds."""
+    """The cost is measured in SQLite VM steps, not in seconds."""
     await store.commit({f"p/crowd/{i:06}": b"" for i in range(20_000)} | {"p/z": b""})
     steps = 0
 
@@ -266,7 +266,7 @@ async def test_million_key_folder_costs_a_step(store: SqliteStore) -> None:
 
 
 async def test_concurrent_commits_share_syncs(store: SqliteStore) -> None:
-    """64 writers at once are two groups: the first, and all that queued behind it."""
+    """64 concurrent writers form at most two groups: the first, and all that queued behind it."""
     statements: list[str] = []
     assert store._writer is not None
     await store._writer.set_trace_callback(statements.append)
@@ -278,7 +278,7 @@ async def test_concurrent_commits_share_syncs(store: SqliteStore) -> None:
 
 
 async def test_values_are_synced_before_the_commit_is_done(tmp_path: Path) -> None:
-    """A copy of the files taken right after the acknowledgement, without closing, has it all."""
+    """A copy of the files, taken right after the acknowledgement without closing the store, has the data."""
     async with opened(tmp_path / "a.db") as store:
         await store.commit({"k": b"v"})
         for suffix in ("", "-wal"):

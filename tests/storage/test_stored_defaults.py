@@ -1,4 +1,4 @@
-"""A field that a stored record omits always means the same. Otherwise an upgrade could lift a restriction."""
+"""The default of an omitted field in a stored record never changes. Otherwise an upgrade could lift a restriction."""
 
 from __future__ import annotations
 
@@ -40,10 +40,12 @@ def test_the_default_of_a_stored_field_never_changes():
     pinned = json.loads(PINNED.read_text())
     problems = []
     for record, name, default, is_later in defaults():
-        known = pinned.get(record, {})
-        if name in known and known[name] != default:
-            problems.append(f"{record}.{name} meant {known[name]!r} if it was omitted, and now means {default!r}")
-        elif name not in known and is_later:  # such a field is omitted whenever it has its default
+        pinned_defaults = pinned.get(record, {})
+        if name in pinned_defaults and pinned_defaults[name] != default:
+            problems.append(
+                f"{record}.{name} meant {pinned_defaults[name]!r} if it was omitted, and now means {default!r}"
+            )
+        elif name not in pinned_defaults and is_later:  # such a field is omitted whenever it has its default
             problems.append(f"add {json.dumps({name: default})} to {record} in {PINNED.name}")
     assert not problems, "\n".join(problems)
     assert pinned.keys() <= {record for record, *_ in defaults()}, f"rename or remove these classes in {PINNED.name}"

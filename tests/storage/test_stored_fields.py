@@ -1,4 +1,4 @@
-"""No stored record has a new field that the released version could not do without."""
+"""New fields of stored records must not prevent the released version from reading them."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from caveau.tests.released import unpack
 ROOT = Path(caveau.__file__).parent
 FOLDERS = ("auth", "engines", "framework", "server", "storage")
 BY_KIND = {Secret, Approval, Factor, *METHODS.values(), *QUOTAS.values()}
-"""Records that are not named where they are read."""
+"""Record classes that are looked up by kind, so their names do not appear in ``from_stored`` calls."""
 
 
 def modules() -> Iterator[tuple[ModuleType, ast.Module]]:
-    """The modules that read records. The others are imported too, because they may have subclasses."""
+    """Yield each module that reads records, with its AST. All others are imported too, to load their subclasses."""
     for folder in FOLDERS:
         for file in (ROOT / folder).rglob("*.py"):
             name = ".".join(file.relative_to(ROOT).with_suffix("").parts)
@@ -38,14 +38,14 @@ def modules() -> Iterator[tuple[ModuleType, ast.Module]]:
 
 
 def named(module: ModuleType, tree: ast.Module) -> Iterator[Any]:
-    """The classes with which a module calls ``from_stored``."""
+    """Yield the classes that a module passes to ``from_stored``."""
     for outer in tree.body:
         for node in ast.walk(outer):
             if isinstance(node, ast.Call) and getattr(node.func, "id", "") == "from_stored":
                 name = getattr(node.args[0], "id", "")
-                found = getattr(module, getattr(outer, "name", "") if name == "cls" else name, None)
-                if inspect.isclass(found):
-                    yield found
+                candidate = getattr(module, getattr(outer, "name", "") if name == "cls" else name, None)
+                if inspect.isclass(candidate):
+                    yield candidate
 
 
 def subclasses(record: Any) -> set[Any]:
@@ -54,40 +54,50 @@ def subclasses(record: Any) -> set[Any]:
 
 @cache
 def stored_records() -> set[Any]:
-    """The classes of all records that the product stores."""
-    read = {each for module in [*modules()] for each in named(*module)}
+    """Return the classes of all records that Caveau stores."""
+    read = {cls for module in [*modules()] for cls in named(*module)}
     records = set().union(*map(subclasses, read | BY_KIND))
-    return {each for each in records if each.__module__.partition(".")[2].startswith(FOLDERS)}
+    return {cls for cls in records if cls.__module__.partition(".")[2].startswith(FOLDERS)}
 
 
 def released_fields(record: Any, released: Path) -> set[str] | None:
-    """The fields that the class itself had in the released version. None if it did not exist."""
+    """Return the fields that the class itself declared in the released version, or None if it did not exist."""
     file = released / "caveau" / Path(inspect.getfile(record)).relative_to(ROOT)
-    found = [
-        {each.target.id for each in node.body if isinstance(each, ast.AnnAssign) and isinstance(each.target, ast.Name)}
-        for each in ([file] if file.exists() else released.rglob("*.py"))  # a module may have moved
-        if f"\nclass {record.__name__}" in (source := each.read_text())
+    field_sets = [
+        {
+            statement.target.id
+            for statement in node.body
+            if isinstance(statement, ast.AnnAssign) and isinstance(statement.target, ast.Name)
+        }
+        for path in ([file] if file.exists() else released.rglob("*.py"))  # a module may have moved
+        if f"\nclass {record.__name__}" in (source := path.read_text())
         for node in ast.parse(source).body
         if isinstance(node, ast.ClassDef) and node.name == record.__name__
     ]
-    return set().union(*found) if found else None
+    return set().union(*field_sets) if field_sets else None
 
 
 def new_fields(record: Any, released: Path) -> set[str]:
-    """The fields that the class itself has, and that the released version does not know."""
+    """Return the fields that the class itself has added since the release, other than later fields."""
     before = released_fields(record, released)
     fields = dataclasses.fields(record) if dataclasses.is_dataclass(record) else ()
-    declared = record.specs if issubclass(record, Params) else {each.name: each for each in fields}
-    own = inspect.get_annotations(record).keys() & {n for n, each in declared.items() if LATER not in each.metadata}
-    return set() if before is None else own - before
+    declared = record.specs if issubclass(record, Params) else {field.name: field for field in fields}
+    own_fields = inspect.get_annotations(record).keys() & {
+        n for n, field in declared.items() if LATER not in field.metadata
+    }
+    return set() if before is None else own_fields - before
 
 
 def test_new_fields_of_records_are_later_fields(tmp_path: Path) -> None:
-    """Otherwise the nodes of a cluster that still have the released version fail on each new record. Declare the field
-    with ``later_field``, see ``framework/stored_record.py``."""
+    """Otherwise cluster nodes that still run the released version would fail on each new record.
+
+    Declare the field with ``later_field``. See ``framework/stored_record.py``.
+    """
     unpack(tmp_path)
     records = stored_records()
     assert len(records) > 100
-    own = {base for each in records for base in each.__mro__ if base.__module__.partition(".")[2].startswith(FOLDERS)}
-    found = {f"{each.__module__}.{each.__name__}": new_fields(each, tmp_path) for each in own}
-    assert {name: fields for name, fields in found.items() if fields} == {}
+    classes = {
+        base for record in records for base in record.__mro__ if base.__module__.partition(".")[2].startswith(FOLDERS)
+    }
+    added = {f"{record.__module__}.{record.__name__}": new_fields(record, tmp_path) for record in classes}
+    assert {name: fields for name, fields in added.items() if fields} == {}

@@ -1,4 +1,4 @@
-"""A snapshot is tried in a process of its own."""
+"""A snapshot is test-restored in a separate process."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from caveau.storage.snapshots import trial
 
 async def test_process_that_ends_as_its_trial_is_cancelled_is_no_error(monkeypatch, tmp_path: Path) -> None:
     loop = asyncio.get_running_loop()
-    begun, stopped, problems = asyncio.Event(), threading.Event(), []
-    loop.set_exception_handler(lambda _, problem: problems.append(problem))
+    begun, stopped, errors = asyncio.Event(), threading.Event(), []
+    loop.set_exception_handler(lambda _, problem: errors.append(problem))
 
     def follow(*_: object) -> None:
         loop.call_soon_threadsafe(begun.set)
@@ -32,18 +32,18 @@ async def test_process_that_ends_as_its_trial_is_cancelled_is_no_error(monkeypat
     await asyncio.wait([task])
     assert task.cancelled()
     del task
-    gc.collect()  # which is when the loop tells of exceptions that nobody has asked for
-    assert not problems
+    gc.collect()  # The loop reports unretrieved exceptions during garbage collection.
+    assert not errors
 
 
 async def test_no_pipe_stays_open_when_a_trial_is_cancelled_while_its_process_starts(monkeypatch, tmp_path) -> None:
     start, started = trial._start, []
 
-    def noted() -> object:
+    def recording_start() -> object:
         started.append(start())
         return started[0]
 
-    monkeypatch.setattr(trial, "_start", noted)
+    monkeypatch.setattr(trial, "_start", recording_start)
     task = asyncio.create_task(trial.tried(tmp_path / "file", tmp_path))
     await asyncio.sleep(0)
     task.cancel()

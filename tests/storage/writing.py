@@ -1,4 +1,4 @@
-"""What ``test_kill.py`` kills: a process that opens a store and writes to it as fast as it can."""
+"""The process that ``test_kill.py`` kills. It opens a store and writes to it as fast as it can."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore
 from caveau.storage.sqlite import SqliteStore
 
-KEYS = 4  # of a batch, each under another folder, so that they are on different pages
+KEYS = 4  # per batch, each in a different folder so that they are on different pages
 
 
 async def opened(kind: str, path: Path) -> Physical:
@@ -21,7 +21,7 @@ async def opened(kind: str, path: Path) -> Physical:
         store: Physical = SqliteStore(path)
     else:
         engine = Driver("a", path)
-        with suppress(StoreError):  # it is one already
+        with suppress(StoreError):  # already bootstrapped
             await engine.bootstrap("127.0.0.1:8201")
         store = RaftStore(engine)
     await store.open()
@@ -33,8 +33,11 @@ def padding(number: int, key: int) -> bytes:
 
 
 def write(kind: str, path: Path, starts: list[int], pipe: Path) -> None:
-    """Write numbers until the process is killed. ``starts``: the first number of each writer. ``pipe``: a line there
-    says which batch was acknowledged; the first, that the store is open."""
+    """Write numbered batches until the process is killed.
+
+    ``starts`` holds the first number of each writer. The first line written to ``pipe`` reports that the store is open,
+    and each further line reports an acknowledged batch.
+    """
     out = os.open(pipe, os.O_WRONLY)
 
     async def writer(store: Physical, w: int, number: int) -> None:

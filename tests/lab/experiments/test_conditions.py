@@ -1,4 +1,4 @@
-"""What statements mean for links, disks and nodes."""
+"""The effect of experiment statements on links, disks and nodes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from caveau.lab.experiments.language import read
 
 
 def cut(text: str, leader: str = "n1") -> set[str]:
-    """The links that are cut when a statement holds."""
+    """Return the links that the statement ``text`` cuts."""
     experiment = read(f"nodes = 4\nat 1s: {text}")
     conditions = Conditions(experiment)
     conditions.begin(experiment.events[0].statement, leader)
@@ -49,7 +49,11 @@ def test_nodes_come_back_one_by_one():
     for event in experiment.events:
         conditions.begin(event.statement, "n2")
         seen.append(
-            " ".join(each.text for each in conditions.holding[-3:] if each.statement.about in ("kill", "pause"))
+            " ".join(
+                condition.text
+                for condition in conditions.holding[-3:]
+                if condition.statement.about in ("kill", "pause")
+            )
         )
     assert seen == ["kill n1 kill n2 kill n5", "kill n1 kill n2", "kill n1 kill n2 pause n4", "kill n1 kill n2"]
     assert conditions.killed == {"n1", "n2"}

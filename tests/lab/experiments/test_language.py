@@ -1,4 +1,4 @@
-"""What people write about a cluster."""
+"""Parsing of the experiment language."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from caveau.lab.experiments.language import Mistakes, read
 
 
 def test_an_experiment():
-    found = read(
+    experiment = read(
         "title = What a partition does   # to us\r\n"
         "nodes = paris rome oslo\r\n"
         "\r\n"
@@ -19,22 +19,22 @@ def test_an_experiment():
         "at 10s: end\r\n"
         "expect wait < 2s\r\n"
     )
-    assert found.title == "What a partition does   # to us"
-    assert found.nodes == ("paris", "rome", "oslo")
-    assert [(event.at, event.until, event.statement.about) for event in found.events] == [(5.0, 8.0, "partition")]
-    assert found.end == 10.0
-    assert found.expectations[0].holds(1.9)
-    assert not found.expectations[0].holds(2.0)
-    conditions = Conditions(found)
+    assert experiment.title == "What a partition does   # to us"
+    assert experiment.nodes == ("paris", "rome", "oslo")
+    assert [(event.at, event.until, event.statement.about) for event in experiment.events] == [(5.0, 8.0, "partition")]
+    assert experiment.end == 10.0
+    assert experiment.expectations[0].holds(1.9)
+    assert not experiment.expectations[0].holds(2.0)
+    conditions = Conditions(experiment)
     assert {link.delay for link in conditions.links.values()} == {0.001}
     assert conditions.writers == (Clients(2, 4096, 0.02), Clients(1))
 
 
 def test_what_nobody_says():
-    found = read("at 2s for 1s: pause n1")
-    assert found.nodes == ("n1", "n2", "n3")
-    assert found.end == 8.0  # some seconds after the last event
-    assert Conditions(found).writers == (Clients(1, 0, 0.05),)
+    experiment = read("at 2s for 1s: pause n1")
+    assert experiment.nodes == ("n1", "n2", "n3")
+    assert experiment.end == 8.0  # some seconds after the last event
+    assert Conditions(experiment).writers == (Clients(1, 0, 0.05),)
 
 
 def test_what_comes_and_goes():
@@ -43,9 +43,9 @@ def test_what_comes_and_goes():
 
 
 def test_flags_replace_what_the_file_says_about_everything():
-    found = read("rtt = 2ms\nrtt n3 = 80ms\nnodes = 5", flags={"rtt": "10ms", "nodes": "3"})
-    links = Conditions(found).links
-    assert len(found.nodes) == 3
+    experiment = read("rtt = 2ms\nrtt n3 = 80ms\nnodes = 5", flags={"rtt": "10ms", "nodes": "3"})
+    links = Conditions(experiment).links
+    assert len(experiment.nodes) == 3
     assert (links["n1", "n2"].delay, links["n1", "n3"].delay) == (0.005, 0.040)
 
 
@@ -132,5 +132,5 @@ def test_a_text_that_is_too_long():
     ],
 )
 def test_a_likely_mistake_is_accepted_with_a_warning(text, warning):
-    (found,) = read(f"jitter = 0\ndisk-delay = 10ms\n{text}").warnings
-    assert warning in found
+    (message,) = read(f"jitter = 0\ndisk-delay = 10ms\n{text}").warnings
+    assert warning in message

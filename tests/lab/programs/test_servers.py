@@ -1,4 +1,4 @@
-"""Clusters of other programs: what their clients do, and what they notice."""
+"""Experiments on clusters of server processes: client behaviour and the detection of violations."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from caveau.lab.shape import Link
 
 
 class Memory:
-    """A ``Program`` whose nodes share a dictionary. The next node leads as soon as the leader is gone."""
+    """A fake ``Program`` whose nodes share a dictionary. The next node becomes leader as soon as the leader is gone."""
 
     def __init__(self) -> None:
         self.values: dict[str, str] = {}
@@ -59,7 +59,7 @@ class Memory:
 
 
 def performed(folder: Path, text: str, **changes: Any) -> tuple[Run, Servers]:
-    """``changes``: to ``Memory``, when the cluster works."""
+    """Run an experiment on the fake cluster. ``changes`` are set as attributes of the fake once the cluster is up."""
 
     async def work() -> tuple[Run, Servers]:
         experiment, program = read(f"rtt = 0ms\n{text}", "", {}), Memory()
@@ -79,10 +79,10 @@ def test_clients_go_on_with_another_node(tmp_path):
     run, system = performed(tmp_path, "writers = 1 every 5ms\nat 100ms for 60ms: kill leader\nat 500ms: end\n")
     nodes = [write.node for write in run.writes if write.entry]
     assert set(nodes) == {"n1", "n2"}
-    assert nodes == sorted(nodes)  # nobody returns to the first
+    assert nodes == sorted(nodes)  # clients never go back to the first
     assert [turn.node for turn in run.turns if turn.at > 0] == ["n2"]
     assert run.wrong == []
-    assert system._name(1) == "n1"  # because it leads, for the next run
+    assert system._name(1) == "n1"  # the leader is named n1 in the next run
 
 
 def test_writes_that_are_lost(tmp_path):
@@ -110,10 +110,10 @@ def test_programs_take_turns_and_are_compared(capsys, tmp_path):
     file, table = tmp_path / "short.txt", tmp_path / "runs.csv"
     file.write_text("at 100ms: end\nexpect elections > 5\n")
     assert main(["lab", "-program=caveau, etcd", "-runs=2", f"-disk={tmp_path}", f"-csv={table}", str(file)]) == 1
-    shown = capsys.readouterr().out
-    assert ["median", "of", "caveau", "etcd"] in [line.split() for line in shown.splitlines()]
-    assert "etcd fails in 2 of 2 runs: expect elections > 5" in shown
-    assert "With 2 and 2 runs, chance can explain any difference" in shown
+    output = capsys.readouterr().out
+    assert ["median", "of", "caveau", "etcd"] in [line.split() for line in output.splitlines()]
+    assert "etcd fails in 2 of 2 runs: expect elections > 5" in output
+    assert "With 2 and 2 runs, chance can explain any difference" in output
     rows = [line.split(",")[:2] for line in table.read_text().splitlines()]
     assert rows == [["program", "run"], ["caveau", "1"], ["caveau", "2"], ["etcd", "1"], ["etcd", "2"]]
 
@@ -130,11 +130,11 @@ def test_a_real_cluster(capsys, tmp_path, program):
             f"at 300ms for 300ms: partition n3 | others\nat {seconds}s: end\n"
         )
         assert main(["lab", f"-program={program}", f"-disk={tmp_path}", "-format=json", str(file)]) == 0
-        found = json.loads(capsys.readouterr().out)
-        acknowledged = [write for write in found["writes"] if write["entry"]]
-        if acknowledged and any(read["entry"] for read in found["reads"]):
+        report = json.loads(capsys.readouterr().out)
+        acknowledged = [write for write in report["writes"] if write["entry"]]
+        if acknowledged and any(read["entry"] for read in report["reads"]):
             break
     assert min(write["ended"] - write["began"] for write in acknowledged) > 0.035
-    assert any(read["entry"] for read in found["reads"])
-    assert found["settings"]["program"] == program
-    assert [each.name for each in tmp_path.iterdir()] == [file.name]
+    assert any(read["entry"] for read in report["reads"])
+    assert report["settings"]["program"] == program
+    assert [entry.name for entry in tmp_path.iterdir()] == [file.name]

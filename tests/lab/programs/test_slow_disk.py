@@ -1,4 +1,4 @@
-"""Programs whose syncs take longer."""
+"""Delaying the fsync calls of a process."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ while True:
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux can hold up a sync")
 def test_syncs_wait_beside_each_other_for_as_long_as_the_disk_is_slow(tmp_path):
     command = [*python("programs.slow_disk", "0.1"), sys.executable, "-Sc", TWENTY_AT_ONCE, str(tmp_path / "file")]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
-        assert 0.1 <= float(program.stdout.readline()) < 2
-        program.stdin.write("0\n")
-        program.stdin.flush()
-        assert any(float(line) < 0.1 for line in program.stdout)
-        program.kill()
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert 0.1 <= float(process.stdout.readline()) < 2
+        process.stdin.write("0\n")
+        process.stdin.flush()
+        assert any(float(line) < 0.1 for line in process.stdout)
+        process.kill()
 
 
 def test_a_machine_that_cannot_do_it(monkeypatch):

@@ -69,13 +69,15 @@ def test_a_writer_waits_for_its_answer(pause):
 
 
 def test_a_seed_is_a_run():
-    """In every process, whatever order its sets have."""
+    """The result is the same in every process, regardless of the iteration order of sets."""
     text = "nodes = 5\nloss = 2%\nat 100ms: kill leader\nat 1500ms: end"
     code = (
         "from caveau.lab.experiments.language import read; from caveau.lab.simulation.world import simulated;"
         f"print(simulated(read({text!r}), 3).messages)"
     )
-    there = subprocess.check_output([sys.executable, "-c", code], env=os.environ | {"PYTHONHASHSEED": "1"}, text=True)
-    here = simulated(read(text), 3).messages
-    assert len(here) > 100
-    assert there == f"{here}\n"
+    child_output = subprocess.check_output(
+        [sys.executable, "-c", code], env=os.environ | {"PYTHONHASHSEED": "1"}, text=True
+    )
+    messages = simulated(read(text), 3).messages
+    assert len(messages) > 100
+    assert child_output == f"{messages}\n"

@@ -1,4 +1,4 @@
-"""The page of a run, and the rules that it shows."""
+"""The HTML timeline of a run, and the Raft rules that it shows."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ def message(last: int) -> tuple:
 
 
 def shown(folder, run: Run) -> dict:
+    """Write the timeline page of ``run`` and return the JSON data embedded in it."""
     write(folder / "run.html", run, {})
     text = (folder / "run.html").read_text()
     assert text.count("</script>") == 2
@@ -37,12 +38,12 @@ def test_a_busy_run_shows_some_of_its_entries(tmp_path, monkeypatch):
     collect(run, [message(last) for last in range(1, 350)], 0.0, ())
     data = shown(tmp_path, run)
     assert data["every"] == 4
-    assert {each[7] % 4 for each in data["messages"]} == {0}
+    assert {row[7] % 4 for row in data["messages"]} == {0}
 
 
 def test_every_event_has_its_rule():
-    program = made.files(made.__package__).joinpath("page.js").read_text()
-    named = set(re.findall(r'(?:return |add\(\w+, |\? \[)\[?"([a-z ]+)"', program))
+    script = made.files(made.__package__).joinpath("page.js").read_text()
+    named = set(re.findall(r'(?:return |add\(\w+, |\? \[)\[?"([a-z ]+)"', script))
     assert named
     assert named <= RULES.keys()
-    assert all(f'"{name}"' in program for name in RULES)
+    assert all(f'"{name}"' in script for name in RULES)

@@ -1,4 +1,4 @@
-"""In these tests nodes have real connections."""
+"""Fixtures for the cluster tests, in which nodes communicate over real connections."""
 
 import pytest
 from caveau.tests.server.cluster.fake import cluster
@@ -7,6 +7,6 @@ from caveau.tests.storage.raft.cluster import all_disconnected as all_disconnect
 
 @pytest.fixture
 async def two():
-    """Two nodes of a cluster. The first is active."""
+    """A two-node cluster whose first node is active."""
     async with cluster() as nodes:
         yield nodes

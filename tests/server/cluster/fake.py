@@ -1,4 +1,4 @@
-"""A cluster in one process without Raft: one log that all nodes see, and leadership by hand."""
+"""An in-process cluster without Raft. All nodes share one log, and the test chooses the leader."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from caveau.tests.server.overhttp import Client, serving
 
 
 class Log:
-    """What was committed, and who leads."""
+    """The committed entries and the current leader, shared by all nodes."""
 
     def __init__(self) -> None:
         self.entries: list[Batch] = []
@@ -31,30 +31,30 @@ class Log:
         self.term = 0
 
     def lead(self, engine: Engine | None) -> None:
-        """Make a node the leader (None: there is none), as if the one before had not noticed in time."""
+        """Make ``engine`` the leader (None for no leader), as if the previous leader had not noticed in time."""
         old, self.leader = self.leader, engine
         self.term += 1
         if old is not None:
             old.lose()
-        for each in self.engines:
-            if each is not engine:
-                each.tell(lambda listener: listener.on_follower(self.term, engine and engine.server))
-                if each.awake:
-                    asyncio.get_running_loop().call_soon(each.catch_up)
+        for node in self.engines:
+            if node is not engine:
+                node.tell(lambda listener: listener.on_follower(self.term, engine and engine.server))
+                if node.awake:
+                    asyncio.get_running_loop().call_soon(node.catch_up)
         if engine is not None:
             engine.catch_up()
             engine.tell(lambda listener: listener.on_leader_ready(self.term))
 
     def append(self, batch: Batch) -> int:
         self.entries.append(dict(batch))
-        for each in self.engines:
-            if each.awake and each is not self.leader:
-                asyncio.get_running_loop().call_soon(each.catch_up)
+        for node in self.engines:
+            if node.awake and node is not self.leader:
+                asyncio.get_running_loop().call_soon(node.catch_up)
         return len(self.entries)
 
 
 class Engine:
-    """A node's view of the log. ``awake``: whether it gets what is committed."""
+    """A fake Raft driver: one node's view of the log. It receives committed entries only while ``awake`` is true."""
 
     def __init__(self, log: Log, name: str) -> None:
         self._log = log
@@ -63,17 +63,18 @@ class Engine:
         self.last_applied = 0
         self.awake = True
         self.reached = asyncio.Event()
-        self.asked = 0  # read indexes
+        self.asked = 0  # the number of ReadIndex requests
         self.removed = False
-        self.unknown = False  # whether what is proposed now is stored, and nobody hears of it
+        self.unknown = False  # If true, proposals are stored but fail with OutcomeUnknown.
         self._listeners: list[Listener] = []
         log.engines.append(self)
 
-    def tell(self, what: Callable[[Listener], None]) -> None:
+    def tell(self, callback: Callable[[Listener], None]) -> None:
         for listener in self._listeners:
-            what(listener)
+            callback(listener)
 
     def lose(self) -> None:
+        """Notify the listeners that this node is now a follower."""
         leader = self._log.leader
         self.tell(lambda listener: listener.on_follower(self._log.term, leader and leader.server))
 
@@ -82,6 +83,7 @@ class Engine:
         self.tell(lambda listener: listener.on_failure("this node was removed"))
 
     def catch_up(self) -> None:
+        """Apply the committed entries that this node is missing, and wake those waiting for them."""
         new, start = self._log.entries[self.last_applied :], self.last_applied
         for batch in new:
             self.table.commit(batch)
@@ -92,13 +94,13 @@ class Engine:
         reached, self.reached = self.reached, asyncio.Event()
         reached.set()
 
-    # Driver
+    # The Driver interface
 
     @property
     def status(self) -> Status:
         role = Role.LEADER if self.is_leader else Role.FOLLOWER
         last = len(self._log.entries)
-        members = Configuration(tuple(each.server for each in self._log.engines), 1)
+        members = Configuration(tuple(node.server for node in self._log.engines), 1)
         return Status(
             self.server.id,
             role,
@@ -128,7 +130,7 @@ class Engine:
         return False
 
     async def transfer_leadership(self, node: str | None = None) -> None:
-        self._log.lead(next(each for each in self._log.engines if each is not self))
+        self._log.lead(next(node for node in self._log.engines if node is not self))
 
     def subscribe(self, listener: Listener) -> None:
         self._listeners.append(listener)
@@ -187,7 +189,7 @@ class Store:
 
 
 class Link:
-    """Connections between nodes, without TLS. ``members``: whether who passes requests on is believed."""
+    """Connections between nodes, without TLS. ``members`` controls whether forwarding peers count as members."""
 
     def __init__(self, log: Log, engine: Engine, ports: dict[str, asyncio.Server]) -> None:
         self._log = log
@@ -248,17 +250,18 @@ class Node(harness.Server):
 
 
 class Cluster:
-    """Nodes ``a``, ``b`` and so on, of which the first leads."""
+    """Nodes ``a``, ``b`` and so on. The first is the initial leader."""
 
     def __init__(self, nodes: list[Node], log: Log) -> None:
         self.nodes = nodes
         self.log = log
 
     def lead(self, number: int | None) -> None:
+        """Make the node with this index the leader, or leave the cluster without one if it is None."""
         self.log.lead(None if number is None else self.nodes[number].engine)
 
     async def settled(self) -> None:
-        """Return once all nodes are what they are to be."""
+        """Wait until all nodes have finished their transitions to active or standby."""
         for node in self.nodes:
             leadership = node.core.role
             assert leadership is not None
@@ -267,6 +270,7 @@ class Cluster:
 
 @contextlib.asynccontextmanager
 async def cluster(size: int = 2, **config: Any) -> AsyncIterator[Cluster]:
+    """Run an unsealed cluster of ``size`` nodes with a KV version 2 mount."""
     log, ports = Log(), dict[str, asyncio.Server]()
     nodes: list[Node] = []
     async with contextlib.AsyncExitStack() as stack:

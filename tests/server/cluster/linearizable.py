@@ -1,8 +1,8 @@
-"""Whether what clients saw can have happened: every operation at one moment between its call and its answer.
+"""A linearizability checker: each operation must appear to take effect at one instant between request and response.
 
-Each key is a register with a version, as KV version 2 keeps it, and is checked alone: what is linearizable for every
-object is so for all together (Herlihy and Wing, 1990, theorem 1). The search is that of Wing and Gong (1993), which
-does not come back to where it has been (Lowe, 2017).
+Each key is a versioned register, as in KV version 2, and is checked separately: a history is linearizable if it is so
+for every object (Herlihy and Wing, 1990, theorem 1). The search is that of Wing and Gong (1993), with memoization of
+visited states (Lowe, 2017).
 """
 
 from __future__ import annotations
@@ -23,9 +23,12 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """``ended``: infinite without an answer, so that it may happen at any time, or never. Reads, and ``REFUSED``, are
-    of use with an answer only. ``value``: written or read; None: nothing is there. ``version``: that the answer says.
-    ``expected``: of a cas, the version that it is to follow."""
+    """One operation in a history.
+
+    ``ended`` is infinite if there was no response, so the operation may take effect at any later time, or never. Reads
+    and ``REFUSED`` are useful only with a response. ``value`` is the value written or read, or None if there is none.
+    ``version`` is the version in the response. ``expected`` is the version that a check-and-set requires.
+    """
 
     kind: Kind
     began: float
@@ -45,7 +48,10 @@ class Register:
     value: str | None = None
 
     def after(self, operation: Operation) -> Register | None:
-        """None: here that cannot have been, or makes no difference and has no answer."""
+        """Return the state after ``operation``.
+
+        Returns None if the operation is impossible in this state, or if it has no response and would change nothing.
+        """
         kind, version = operation.kind, operation.version
         if kind is Kind.READ:
             return self if (self.version, self.value) == (version, operation.value) else None
@@ -62,50 +68,57 @@ class Register:
 
 
 def linearizable(operations: Sequence[Operation], start: Register = Register()) -> bool:
-    """Whether the ``operations`` on one key have an order, which agrees with their times, that explains them."""
+    """Return whether the ``operations`` on one key have a valid order that is consistent with their real-time order."""
     operations = sorted(operations, key=lambda operation: operation.began)
-    read = {operation.value for operation in operations if operation.kind is Kind.READ}
-    needed = sum(1 << at for at, operation in enumerate(operations) if operation.answered)
+    read_values = {operation.value for operation in operations if operation.kind is Kind.READ}
+    required = sum(1 << index for index, operation in enumerate(operations) if operation.answered)
     seen: dict[tuple[int, Register], list[int]] = {}
     todo = [(0, start)]
     while todo:
         done, register = todo.pop()
-        if done & needed == needed:
+        if done & required == required:
             return True
-        # Whoever has come here with fewer of those without an answer has the same before them, and more.
-        free = seen.setdefault((done & needed, register), [])
-        used = done & ~needed
-        if any(other & used == other for other in free):
+        # Skip this state if it was already reached using a subset of these operations without a response: that visit
+        # had all the same options, and more.
+        visited = seen.setdefault((done & required, register), [])
+        used = done & ~required
+        if any(other & used == other for other in visited):
             continue
-        free.append(used)
-        for at in _next(operations, done, register.version, read):
-            after = register.after(operations[at])
+        visited.append(used)
+        for index in _next(operations, done, register.version, read_values):
+            after = register.after(operations[index])
             if after is not None:
-                todo.append((done | 1 << at, after))
+                todo.append((done | 1 << index, after))
     return False
 
 
-def _next(operations: Sequence[Operation], done: int, version: int, read: set[str | None]) -> list[int]:
-    """Those that may be next: nothing that is not done had ended before they began. The likeliest is last."""
-    found: list[int] = []
-    alike: set[tuple[Kind, int, str | None]] = set()
+def _next(operations: Sequence[Operation], done: int, version: int, read_values: set[str | None]) -> list[int]:
+    """Return the indexes of the operations that may be linearized next, with the most likely one last.
+
+    An operation qualifies if no pending operation ended before it began.
+    """
+    candidates: list[int] = []
+    seen_signatures: set[tuple[Kind, int, str | None]] = set()
     end = math.inf
-    for at, operation in enumerate(operations):
+    for index, operation in enumerate(operations):
         if operation.began > end:
             break
-        if done >> at & 1:
+        if done >> index & 1:
             continue
         end = min(end, operation.ended)
         if operation.version is not None and operation.version < version:
-            return []  # there is no way back
+            return []  # Versions never decrease.
         if not operation.answered:
-            # Of those that nobody could tell from each other the first will do: it may be wherever a later one may.
-            kind = operation.kind, operation.expected, operation.value if operation.value in read else None
-            if kind in alike:
+            # Among indistinguishable operations, only the first needs to be tried, because it can be placed wherever a
+            # later one can.
+            signature = operation.kind, operation.expected, operation.value if operation.value in read_values else None
+            if signature in seen_signatures:
                 continue
-            alike.add(kind)
-        found.append(at)
-    return sorted((at for at in found if operations[at].began <= end), key=lambda at: -operations[at].ended)
+            seen_signatures.add(signature)
+        candidates.append(index)
+    return sorted(
+        (index for index in candidates if operations[index].began <= end), key=lambda index: -operations[index].ended
+    )
 
 
 __all__ = ["Kind", "Operation", "Register", "linearizable"]

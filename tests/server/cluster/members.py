@@ -1,4 +1,4 @@
-"""Nodes of a cluster in one process, over real sockets: each a store, a seal and what makes it a member."""
+"""In-process cluster nodes that use real sockets. Each has only a store, a seal and the membership code."""
 
 from __future__ import annotations
 
@@ -26,8 +26,11 @@ from caveau.tests.storage.raft.cluster import until
 
 
 class Member:
-    """One node. ``api``: where others ask to join; ``opened``: the nodes that it has opened. ``patience``: how many
-    times longer than usual it waits for others, because a busy machine is no dead leader."""
+    """One node.
+
+    ``api`` is the address for join requests, and ``opened`` lists the nodes that this one has unsealed. ``patience``
+    multiplies the Raft timeouts, so that a busy machine is not mistaken for a dead leader.
+    """
 
     def __init__(
         self, name: str, folder: Path, seals: tuple[SealConfig, ...] = (), address: str = "", patience: int = 3
@@ -36,7 +39,7 @@ class Member:
         self.store = ClusterStore.from_config(
             {"path": str(folder / name), "node_id": name, "performance_multiplier": str(patience)}
         )
-        self.clock = FakeClock(time.time() - 20 * 3600)  # OpenSSL has another, and certificates are good for a day
+        self.clock = FakeClock(time.time() - 20 * 3600)  # OpenSSL uses real time, and certificates last a day.
         listener = ListenerConfig(address="127.0.0.1:0", cluster_address=address or "127.0.0.1:0")
         self.cluster = Cluster(
             self.store, ServerConfig(listeners=(listener,), seals=seals, cluster_addr=address), self.clock
@@ -86,13 +89,14 @@ class Member:
         return web.json_response({"data": data})
 
     async def initialize(self) -> str:
-        """As the first node; the one unseal key."""
-        made = await initialize(self.seal, secret_shares=1, secret_threshold=1)
-        key: str = made["keys_base64"][0]
+        """Initialize and unseal this node as the first of a cluster, and return the single unseal key."""
+        init_result = await initialize(self.seal, secret_shares=1, secret_threshold=1)
+        key: str = init_result["keys_base64"][0]
         await self.seal.unseal(key)
         return key
 
     async def join(self, other: Member, key: str = "", *, non_voter: bool = False, token: str = "") -> None:
+        """Join the cluster of ``other``. If ``key`` is given, also unseal this node and wait until that is complete."""
         await self.cluster.joining.join(JoinTarget(leader_api_addr=other.api, join_token=token), non_voter=non_voter)
         if key:
             await self.seal.unseal(key)
@@ -111,7 +115,10 @@ class Member:
 
 
 def own_address() -> str:
-    """An address at which a node can be started again: Linux has all of 127.0.0.0/8, so nobody else takes it."""
+    """Return a random loopback address at which a node can be restarted.
+
+    Linux routes all of 127.0.0.0/8, so no other process is likely to take it in the meantime.
+    """
     return ".".join(["127", *(str(random.randrange(1, 255)) for _ in range(3))]) + ":8201"
 
 
@@ -120,23 +127,23 @@ async def _no_token() -> str:
 
 
 async def _ignored(token: str) -> None:
-    """There is none to revoke."""
+    """Do nothing, since there is no real token to revoke."""
 
 
 @asynccontextmanager
 async def members(
     folder: Path, *names: str, seals: tuple[SealConfig, ...] = (), patience: int = 3
 ) -> AsyncIterator[list[Member]]:
-    """Nodes that are started, and members of nothing yet."""
-    made = [  # which writes their ids down
+    """Run nodes that do not belong to a cluster yet."""
+    nodes = [  # The constructor writes the node ID to disk.
         await asyncio.to_thread(Member, name, folder, seals, own_address() if seals else "", patience) for name in names
     ]
     try:
-        for member in made:
+        for member in nodes:
             await member.start()
-        yield made
+        yield nodes
     finally:
-        for member in reversed(made):  # whoever has taken the place of one, too
+        for member in reversed(nodes):  # including replacements that the test put into the list
             await member.stop()
 
 
@@ -144,18 +151,20 @@ async def members(
 async def cluster(
     folder: Path, *names: str, seals: tuple[SealConfig, ...] = (), patience: int = 10
 ) -> AsyncIterator[tuple[list[Member], str]]:
-    """Nodes that have joined the first, all voters, and their unseal key. With so much ``patience``, no busy machine
-    changes the leader."""
-    async with members(folder, *names, seals=seals, patience=patience) as made:
-        first, *others = made
+    """Run a cluster in which all nodes are voters, and yield the nodes and the unseal key.
+
+    The default ``patience`` is high enough that a busy machine does not cause an election.
+    """
+    async with members(folder, *names, seals=seals, patience=patience) as nodes:
+        first, *others = nodes
         key = await first.initialize()
         for other in others:
             await other.join(first, key)
             await until(lambda other=other: _caught_up(first, other))  # type: ignore[misc]
             await first.cluster.promote(other.cluster.node)
-        yield made, key
+        yield nodes, key
 
 
 def _caught_up(leader: Member, other: Member) -> bool:
-    ahead = leader.cluster.engine.status
-    return other.cluster.engine.status.last_applied >= ahead.commit_index
+    leader_status = leader.cluster.engine.status
+    return other.cluster.engine.status.last_applied >= leader_status.commit_index

@@ -1,11 +1,12 @@
-"""Three servers that are killed, paused and cut off from each other under load: what their clients saw must be
-linearizable, and what was acknowledged must be on every node.
+"""Fault injection on three servers under load, which are killed, paused and partitioned.
 
-    python tests/server/cluster/rounds.py --rounds 200 --seed 1     # some forty minutes
+The client histories must be linearizable, and every acknowledged write must be on every node.
+
+    python tests/server/cluster/rounds.py --rounds 200 --seed 1     # about forty minutes
     python tests/server/cluster/rounds.py --fault "all killed" --minutes 45
 
-Each round does one thing to the cluster, lets it recover, and looks at every secret on every node. Cuts need the right
-to make network namespaces; without it there are none.
+Each round injects one fault, lets the cluster recover, and verifies every secret on every node. Partitions need
+permission to create network namespaces, and are skipped without it.
 """
 
 from __future__ import annotations
@@ -36,21 +37,21 @@ from caveau.tests.server.cluster.linearizable import Kind, Operation, linearizab
 from caveau.tests.server.cluster.servers import ServerCluster
 
 NODES = range(3)
-KEYS = 24  # in each round, others
-CLIENTS = 4  # of each node
-PAUSE = 0.06  # seconds between what a client does, at most
-MANY = 16  # requests at once when all is looked at
-PATIENCE = (0.7, 4.0)  # seconds that a client waits: a paused node gets requests while it sleeps, and answers some
+KEYS = 24  # Each round uses new keys.
+CLIENTS = 4  # per node
+PAUSE = 0.06  # the longest pause between a client's operations
+MANY = 16  # concurrent requests during verification
+PATIENCE = (0.7, 4.0)  # A paused node queues requests, and responds to some of them in time.
 TRIES = 400
-WITHIN = 15.0  # seconds from when a majority is unsealed again to the next write
-LONG = 0.5  # seconds after which a machine stands still, and what a round took says nothing
+WITHIN = 15.0  # from when a majority is unsealed again to the next write
+LONG = 0.5  # After a longer stall of the machine, the timings of a round are meaningless.
 
 WRITES = (Kind.WRITE, Kind.CAS, Kind.DELETE)
 Act = tuple[Any, ...]
 
 
 def faults(leader: int, one: int, other: int) -> dict[str, list[Act]]:
-    """What may be done to a cluster, by name: signals to nodes, and cuts in one direction."""
+    """Return the actions of each fault by name. An action is a signal to a node or a one-way link cut."""
     one_side: dict[str, list[Act]] = {
         "nothing from the leader arrives": [("cut", leader, one), ("cut", leader, other)],
         "nothing arrives at the leader": [("cut", one, leader), ("cut", other, leader)],
@@ -75,25 +76,28 @@ def faults(leader: int, one: int, other: int) -> dict[str, list[Act]]:
 
 KINDS = list(faults(0, 1, 2))
 QUORUM = {kind for kind in KINDS if sum(act[0] is signal.SIGKILL for act in faults(0, 1, 2)[kind]) > 1}
-"""Those after which no write can be acknowledged until nodes are unsealed again."""
+"""The faults after which no write can be acknowledged until nodes are unsealed again."""
 
 
 @dataclass
 class Round:
+    """The history, timings and violations of one round."""
+
     kind: str
     history: dict[str, list[Operation]] = field(default_factory=lambda: defaultdict(list))
     versions: dict[str, dict[int, str]] = field(default_factory=lambda: defaultdict(dict))  # acknowledged, by key
     final: dict[str, tuple[int | None, str | None]] = field(default_factory=dict)
     writes: list[float] = field(default_factory=list)  # when they were acknowledged
     counts: Counter[str] = field(default_factory=Counter)
-    began: float = 0.0  # the fault
-    ended: float = 0.0  # the same
-    healing: float = 0.0  # seconds from then until all nodes took writes
-    able: float = 0.0  # when a majority was there again, and unsealed
+    began: float = 0.0  # when the fault was injected
+    ended: float = 0.0  # when the fault was lifted
+    healing: float = 0.0  # seconds from then until all nodes accepted writes
+    able: float = 0.0  # when a majority was running and unsealed again
     wrong: list[str] = field(default_factory=list)
-    stall: float = 0.0  # the longest time that this program itself stood still
+    stall: float = 0.0  # the longest stall of this process itself
 
     async def tick(self) -> None:
+        """Record the longest stall of the event loop in ``stall``, until cancelled."""
         while True:
             before = time.monotonic()
             await asyncio.sleep(0.05)
@@ -108,12 +112,12 @@ class Round:
 
     @property
     def resumed(self) -> float:
-        """From when a majority was there again to the next write."""
+        """The time from when a majority was available again to the next write."""
         return min((at for at in self.writes if at >= self.able), default=float("inf")) - self.able
 
     @property
     def restarted(self) -> float:
-        """The same from when those that were killed were started again."""
+        """The time from when the killed nodes were restarted to the next write."""
         return self.able - self.ended + self.resumed
 
     def add(self, key: str, operation: Operation) -> None:
@@ -126,7 +130,7 @@ class Round:
 
 
 class Rounds:
-    """A cluster, and those who use it."""
+    """Runs rounds of faults and client load against a cluster."""
 
     def __init__(
         self, cluster: ServerCluster, cuts: Namespaces | None, rng: random.Random, kinds: Sequence[str] = KINDS
@@ -143,7 +147,7 @@ class Rounds:
         self.done: list[Round] = []
 
     async def start(self) -> None:
-        # What is asked on a connection that was used before may be asked again by the library when that breaks.
+        # Writes do not reuse connections, because aiohttp may resend a request when a reused connection breaks.
         self._writer = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, force_close=True))
         self._reader = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
         await self._cluster.until(0, "POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
@@ -154,54 +158,55 @@ class Rounds:
         await self._reader.close()
 
     async def run(self, count: int, kinds: Sequence[str]) -> AsyncIterator[Round]:
-        next_ones = _shuffled(self._rng, list(kinds))
+        upcoming = _shuffled(self._rng, list(kinds))
         for _ in range(count):
-            self.done.append(await self._round(len(self.done), next(next_ones)))
+            self.done.append(await self._round(len(self.done), next(upcoming)))
             yield self.done[-1]
 
     async def _round(self, number: int, kind: str) -> Round:
-        made, rng = Round(kind), self._rng
+        """Inject one fault under load, recover, and verify the data and the histories."""
+        round_, rng = Round(kind), self._rng
         keys = [f"r{number}/k{n}" for n in range(KEYS)]
         leader = await self._cluster.leader()
-        acts = faults(leader, *rng.sample([n for n in NODES if n != leader], 2))[kind]
+        actions = faults(leader, *rng.sample([n for n in NODES if n != leader], 2))[kind]
         stop = asyncio.Event()
-        ticking = asyncio.create_task(made.tick())
-        clients = [asyncio.create_task(self._use(made, n, keys, stop)) for n in NODES for _ in range(CLIENTS)]
+        stall_monitor = asyncio.create_task(round_.tick())
+        clients = [asyncio.create_task(self._use(round_, n, keys, stop)) for n in NODES for _ in range(CLIENTS)]
         try:
             await asyncio.sleep(rng.uniform(0.5, 1.0))
-            made.began = time.monotonic()
-            for act in acts:
-                await self._do(*act)
+            round_.began = time.monotonic()
+            for action in actions:
+                await self._do(*action)
             if len(self._down) < len(NODES):
                 await asyncio.sleep(rng.uniform(1.5, 4.0))
-            await self._recover(made)
-            await _try(lambda: _is(max(made.writes, default=0.0) > made.ended + made.healing))
+            await self._recover(round_)
+            await _try(lambda: _is(max(round_.writes, default=0.0) > round_.ended + round_.healing))
             await asyncio.sleep(0.5)
         finally:
             stop.set()
             await asyncio.gather(*clients)
-            ticking.cancel()
-        if kind in QUORUM and made.resumed > WITHIN + made.stall:
-            made.wrong.append(f"no write for {made.resumed:.1f} s after two nodes were unsealed")
-        await self._look(made, keys)
-        for key, operations in made.history.items():
+            stall_monitor.cancel()
+        if kind in QUORUM and round_.resumed > WITHIN + round_.stall:
+            round_.wrong.append(f"no write for {round_.resumed:.1f} s after two nodes were unsealed")
+        await self._look(round_, keys)
+        for key, operations in round_.history.items():
             if not await asyncio.to_thread(linearizable, operations):
-                made.wrong.append(f"{key}: not linearizable:\n{_written_out(operations)}")
-        return made
+                round_.wrong.append(f"{key}: not linearizable:\n{_written_out(operations)}")
+        return round_
 
-    # What is done to it
+    # Fault injection
 
-    async def _do(self, what: Any, node: int, other: int = 0) -> None:
-        if what == "cut":
+    async def _do(self, action: Any, node: int, other: int = 0) -> None:
+        if action == "cut":
             assert self._cuts is not None
             await self._cuts.cut(node, other)
             return
-        self._cluster.servers[node].signal(what)
-        (self._paused if what == signal.SIGSTOP else self._down).add(node)
+        self._cluster.servers[node].signal(action)
+        (self._paused if action == signal.SIGSTOP else self._down).add(node)
 
-    async def _recover(self, made: Round) -> None:
-        """All that was done is undone, and all nodes take writes."""
-        made.ended = time.monotonic()
+    async def _recover(self, round_: Round) -> None:
+        """Undo all faults, and wait until every node accepts writes."""
+        round_.ended = time.monotonic()
         if self._cuts is not None:
             await self._cuts.heal()
         while self._paused:
@@ -213,175 +218,189 @@ class Rounds:
             await self._cluster.servers[n].gone()
             await self._cluster.launch(n)
             key = {"key": self._cluster.key}
-            await self._insist(made, n, "sys/unseal", key, lambda answer: not answer["sealed"])
+            await self._insist(round_, n, "sys/unseal", key, lambda response: not response["sealed"])
             up += 1
             if up == 2:
-                made.able = time.monotonic()
+                round_.able = time.monotonic()
 
         await asyncio.gather(*map(restart, self._down))
         self._down.clear()
         for n in NODES:
-            await self._insist(made, n, "kv/data/probe", {"data": {}})
-        made.healing = time.monotonic() - made.ended
+            await self._insist(round_, n, "kv/data/probe", {"data": {}})
+        round_.healing = time.monotonic() - round_.ended
 
     async def _insist(
-        self, made: Round, node: int, path: str, body: Any, enough: Callable[[Any], bool] = lambda _: True
+        self, round_: Round, node: int, path: str, body: Any, enough: Callable[[Any], bool] = lambda _: True
     ) -> None:
-        said: Any = None
+        """Retry a POST request until it succeeds and ``enough`` accepts the response. Record a violation if it never
+        does.
+        """
+        response: Any = None
 
-        async def ask() -> bool:
-            nonlocal said
+        async def attempt() -> bool:
+            nonlocal response
             try:
-                status, said = await self._ask(node, "POST", path, body, PATIENCE[-1])
+                status, response = await self._ask(node, "POST", path, body, PATIENCE[-1])
             except (OSError, aiohttp.ClientError, TimeoutError) as error:
-                said = repr(error)
+                response = repr(error)
                 return False
-            return status < 400 and enough(said)
+            return status < 400 and enough(response)
 
-        if not await _try(ask):
-            made.wrong.append(f"node {node} said for too long to {path}: {said}")
+        if not await _try(attempt):
+            round_.wrong.append(f"node {node} said for too long to {path}: {response}")
 
-    # Who uses it
+    # Client load
 
-    async def _use(self, made: Round, node: int, keys: list[str], stop: asyncio.Event) -> None:
+    async def _use(self, round_: Round, node: int, keys: list[str], stop: asyncio.Event) -> None:
+        """Send random operations to one node and record them, until ``stop`` is set."""
         rng = random.Random(self._rng.random())
-        last = dict.fromkeys(keys, 0)  # versions, as far as this client knows
+        last = dict.fromkeys(keys, 0)  # the latest versions that this client has seen
         while not stop.is_set():
             key = rng.choice(keys)
             kind = rng.choices((Kind.READ, Kind.WRITE, Kind.CAS, Kind.DELETE), (9, 6, 4, 1))[0]
-            operation = await self._operate(made, node, kind, key, last[key], rng.choice(PATIENCE))
+            operation = await self._operate(round_, node, kind, key, last[key], rng.choice(PATIENCE))
             if operation is None:
-                await asyncio.sleep(4 * PAUSE)  # nobody is there, or leads
+                await asyncio.sleep(4 * PAUSE)  # The node is down, or there is no leader.
                 continue
-            made.add(key, operation)
+            round_.add(key, operation)
             last[key] = max(last[key], operation.version or 0)
             await asyncio.sleep(rng.uniform(0, PAUSE))
 
     async def _operate(
-        self, made: Round, node: int, kind: Kind, key: str, expected: int = 0, patience: float = PATIENCE[-1]
+        self, round_: Round, node: int, kind: Kind, key: str, expected: int = 0, timeout_seconds: float = PATIENCE[-1]
     ) -> Operation | None:
-        """None: it tells nothing, or was refused for sure."""
+        """Perform one operation and return its record. Return None if it gave no information or definitely failed."""
         method = {Kind.READ: "GET", Kind.DELETE: "DELETE"}.get(kind, "POST")
         value = str(next(self._values)) if method == "POST" else None
         body: dict[str, Any] = {"data": {"value": value}}
         if kind is Kind.CAS:
             body["options"] = {"cas": expected}
-        made.counts["asked"] += 1
+        round_.counts["asked"] += 1
         began = time.monotonic()
         try:
-            status, answer = await self._ask(node, method, f"kv/data/{key}", body if value else None, patience)
+            status, response = await self._ask(node, method, f"kv/data/{key}", body if value else None, timeout_seconds)
         except aiohttp.ClientConnectorError:
             if kind is not Kind.DELETE:
                 return None
-            return Operation(kind, began)  # aiohttp may have sent it before, and sends it once more when it breaks off
+            return Operation(kind, began)  # aiohttp retries DELETE, so a first attempt may have arrived.
         except (OSError, aiohttp.ClientError, TimeoutError):
             return None if kind is Kind.READ else Operation(kind, began, value=value, expected=expected)
         ended = time.monotonic()
         if kind is Kind.READ and status in (200, 404):
-            return Operation(kind, began, ended, *_found(answer))
+            return Operation(kind, began, ended, *_found(response))
         if status in (200, 204):
-            version = answer["data"]["version"] if answer else None
+            version = response["data"]["version"] if response else None
             return Operation(kind, began, ended, value, version, expected)
-        text = str(answer)
+        text = str(response)
         if status == 400 and kind is Kind.CAS and "check-and-set" in text:
             return Operation(Kind.REFUSED, began, ended, expected=expected)
         if status != 503:
-            made.wrong.append(f"{method} {key} of node {node}: {status} {text}")
+            round_.wrong.append(f"{method} {key} of node {node}: {status} {text}")
         if kind is Kind.READ or "not known" not in text:
-            return None  # and so it must not have happened
+            return None  # A definite failure, so it must not take effect.
         return Operation(kind, began, value=value, expected=expected)
 
     async def _read(self, node: int, key: str) -> Operation:
-        """As often as it takes: leadership may change at any time, where processors are scarce."""
-        found: Operation | None = None
+        """Read a key, retrying until it succeeds. With few CPUs, leadership can change at any time."""
+        operation: Operation | None = None
 
         async def read() -> bool:
-            nonlocal found
-            found = await self._operate(Round(""), node, Kind.READ, key)
-            return found is not None
+            nonlocal operation
+            operation = await self._operate(Round(""), node, Kind.READ, key)
+            return operation is not None
 
         if not await _try(read):
             raise RuntimeError(f"{key} cannot be read on node {node}")
-        assert found is not None
-        return found
+        assert operation is not None
+        return operation
 
-    async def _ask(self, node: int, method: str, path: str, body: Any, patience: float) -> tuple[int, Any]:
+    async def _ask(self, node: int, method: str, path: str, body: Any, timeout_seconds: float) -> tuple[int, Any]:
         url, headers = f"{self._cluster.url(node)}/v1/{path}", {"X-Vault-Token": self._cluster.token}
-        timeout = aiohttp.ClientTimeout(total=patience)
+        timeout = aiohttp.ClientTimeout(total=timeout_seconds)
         client = self._reader if method == "GET" else self._writer
-        async with client.request(method, url, json=body, headers=headers, timeout=timeout) as answer:
-            return answer.status, json.loads(await answer.read() or b"null")
+        async with client.request(method, url, json=body, headers=headers, timeout=timeout) as response:
+            return response.status, json.loads(await response.read() or b"null")
 
-    # What is there
+    # Verification
 
-    async def _look(self, made: Round, keys: list[str]) -> None:
+    async def _look(self, round_: Round, keys: list[str]) -> None:
         """Read all keys on every node, and every version that was acknowledged."""
-        versions = [(key, version, value) for key, of in made.versions.items() for version, value in of.items()]
+        versions = [
+            (key, version, value)
+            for key, by_version in round_.versions.items()
+            for version, value in by_version.items()
+        ]
 
         async def read(node: int, key: str) -> None:
             operation = await self._read(node, key)
-            made.history[key].append(operation)
-            made.final[key] = operation.version, operation.value
+            round_.history[key].append(operation)
+            round_.final[key] = operation.version, operation.value
 
         async def find(node: int, key: str, version: int, value: str) -> None:
-            found = await self._read(node, f"{key}?version={version}")
-            if (found.value, found.version) not in ((value, version), (None, version)):  # it may be deleted
-                made.wrong.append(f"{key} on node {node}: {found}, and not {value} of version {version}")
+            stored = await self._read(node, f"{key}?version={version}")
+            if (stored.value, stored.version) not in ((value, version), (None, version)):  # it may be deleted
+                round_.wrong.append(f"{key} on node {node}: {stored}, and not {value} of version {version}")
 
         await _some_at_once(read(node, key) for node in NODES for key in keys)
-        await _some_at_once(find(node, *each) for node in NODES for each in versions)
+        await _some_at_once(find(node, *expected) for node in NODES for expected in versions)
 
     async def look_again(self) -> list[str]:
-        """At all keys of all rounds: what cannot have come of the end of their round. What got no answer then may have
-        happened since: a node takes its time where processors are scarce."""
-        wrong: list[str] = []
+        """Read the keys of all rounds again, and return the violations.
 
-        async def read(node: int, made: Round, key: str) -> None:
+        An operation without a response may have taken effect after its round, because nodes can be slow on a busy
+        machine.
+        """
+        violations: list[str] = []
+
+        async def read(node: int, round_: Round, key: str) -> None:
             operation = await self._read(node, key)
-            if (operation.version, operation.value) == made.final[key]:
+            if (operation.version, operation.value) == round_.final[key]:
                 return
-            operations = [*made.history[key], operation]
+            operations = [*round_.history[key], operation]
             if not await asyncio.to_thread(linearizable, operations):
-                wrong.append(
-                    f"{key} on node {node}: {operation}, and was {made.final[key]}:\n{_written_out(operations)}"
+                violations.append(
+                    f"{key} on node {node}: {operation}, and was {round_.final[key]}:\n{_written_out(operations)}"
                 )
 
-        everything = [(made, key) for made in self.done for key in made.final]
-        await _some_at_once(read(number % 3, *each) for number, each in enumerate(everything))
-        return wrong
+        targets = [(round_, key) for round_ in self.done for key in round_.final]
+        await _some_at_once(read(number % 3, *target) for number, target in enumerate(targets))
+        return violations
 
 
-async def _try(what: Callable[[], Awaitable[bool]]) -> bool:
-    """Whether it came true. So many times, and not so long: all may stand still for minutes."""
+async def _try(attempt: Callable[[], Awaitable[bool]]) -> bool:
+    """Retry ``attempt`` until it returns true, and return whether it did.
+
+    The limit is a number of attempts rather than a timeout, because the whole machine may stall for minutes.
+    """
     for _ in range(TRIES):
-        if await what():
+        if await attempt():
             return True
         await asyncio.sleep(PAUSE)
     return False
 
 
-async def _is(true: bool) -> bool:
-    return true
+async def _is(value: bool) -> bool:
+    return value
 
 
-def _found(answer: Any) -> tuple[str | None, int]:
-    """Value and version of an answer to a read."""
-    data = (answer or {}).get("data") or {"data": None, "metadata": {"version": 0}}
+def _found(response: Any) -> tuple[str | None, int]:
+    """Return the value and version from the response to a read."""
+    data = (response or {}).get("data") or {"data": None, "metadata": {"version": 0}}
     return data["data"] and data["data"]["value"], data["metadata"]["version"]
 
 
-async def _some_at_once(all_of_them: Any) -> None:
+async def _some_at_once(awaitables: Any) -> None:
     limit = asyncio.Semaphore(MANY)
 
-    async def one(work: Any) -> None:
+    async def run_limited(work: Any) -> None:
         async with limit:
             await work
 
-    await asyncio.gather(*map(one, all_of_them))
+    await asyncio.gather(*map(run_limited, awaitables))
 
 
 def _shuffled(rng: random.Random, kinds: list[str]) -> Iterator[str]:
-    """All of them before any comes again."""
+    """Yield ``kinds`` endlessly in random order, using all of them before any repeats."""
     while True:
         yield from rng.sample(kinds, len(kinds))
 
@@ -392,7 +411,7 @@ def _written_out(operations: list[Operation]) -> str:
 
 @asynccontextmanager
 async def servers(folder: Path, seed: int, kinds: Sequence[str] = KINDS) -> AsyncIterator[Rounds]:
-    """Three that have formed a cluster; at the end they are gone."""
+    """Run a cluster of three servers, and yield the ``Rounds`` for it."""
     link = Link()
     net = network(len(NODES), link, ServerCluster.services, shim=False)
     cluster = ServerCluster(len(NODES), net, folder / "nodes")
@@ -411,25 +430,26 @@ async def servers(folder: Path, seed: int, kinds: Sequence[str] = KINDS) -> Asyn
 
 
 def figures(done: list[Round]) -> str:
-    counts = sum((made.counts for made in done), Counter[str]())
+    """Return a table of request counts and outage durations for each kind of fault."""
+    counts = sum((round_.counts for round_ in done), Counter[str]())
     acknowledged = sum(counts[kind.value] for kind in WRITES)
     lines = [
         f"{len(done)} rounds: {counts['asked']} requests, {acknowledged} writes acknowledged, {counts['no answer']}"
         f" of unknown outcome, {counts[Kind.READ.value]} reads, {counts[Kind.REFUSED.value]} cas refused",
         f"{'seconds without an acknowledged write':40} {'rounds':>6} {'median':>7} {'max':>7}",
     ]
-    stalled = [made for made in done if made.stall > LONG]
-    done = [made for made in done if made.stall <= LONG]
-    for kind in sorted({made.kind for made in done}):
-        of = [made for made in done if made.kind == kind]
-        rows = {kind: [made.outage for made in of]}
+    stalled = [round_ for round_ in done if round_.stall > LONG]
+    done = [round_ for round_ in done if round_.stall <= LONG]
+    for kind in sorted({round_.kind for round_ in done}):
+        matching = [round_ for round_ in done if round_.kind == kind]
+        rows = {kind: [round_.outage for round_ in matching]}
         if kind in QUORUM:
-            rows["  from when they were started again"] = [made.restarted for made in of]
-            rows["  from when two were unsealed again"] = [made.resumed for made in of]
-        lines += [f"{name:40} {len(of):6} {median(row):7.2f} {max(row):7.2f}" for name, row in rows.items()]
+            rows["  from when they were started again"] = [round_.restarted for round_ in matching]
+            rows["  from when two were unsealed again"] = [round_.resumed for round_ in matching]
+        lines += [f"{name:40} {len(matching):6} {median(row):7.2f} {max(row):7.2f}" for name, row in rows.items()]
     if stalled:
         lines.append(
-            f"{len(stalled)} more, in which the machine stood still for {max(made.stall for made in stalled):.0f} s"
+            f"{len(stalled)} more, in which the machine stood still for {max(round_.stall for round_ in stalled):.0f} s"
         )
     return "\n".join(lines)
 
@@ -439,21 +459,21 @@ async def main(count: int, minutes: float, seed: int, kinds: Sequence[str]) -> i
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     folder = Path(tempfile.mkdtemp(prefix="caveau-rounds-"))
-    ends = time.monotonic() + minutes * 60
-    wrong: list[str] = []
+    deadline = time.monotonic() + minutes * 60
+    violations: list[str] = []
     async with servers(folder, seed, kinds) as rounds:
-        async for made in rounds.run(count, rounds.kinds):
-            took = f"{made.outage:6.2f} {made.healing:6.2f}" + f" {made.resumed:6.2f}" * (made.kind in QUORUM)
-            print(f"{len(rounds.done):4} {made.kind:40} {took} {dict(made.counts)}", flush=True)
-            for what in made.wrong:
-                print(f"WRONG: {what}", flush=True)
-            wrong += made.wrong
-            if time.monotonic() > ends:
+        async for round_ in rounds.run(count, rounds.kinds):
+            took = f"{round_.outage:6.2f} {round_.healing:6.2f}" + f" {round_.resumed:6.2f}" * (round_.kind in QUORUM)
+            print(f"{len(rounds.done):4} {round_.kind:40} {took} {dict(round_.counts)}", flush=True)
+            for violation in round_.wrong:
+                print(f"WRONG: {violation}", flush=True)
+            violations += round_.wrong
+            if time.monotonic() > deadline:
                 break
-        wrong += await rounds.look_again()
-    print(figures(rounds.done), f"{len(wrong)} wrong", sep="\n")
-    if wrong:
-        print(*wrong, f"The nodes' stores and logs are in {folder}.", sep="\n")
+        violations += await rounds.look_again()
+    print(figures(rounds.done), f"{len(violations)} wrong", sep="\n")
+    if violations:
+        print(*violations, f"The nodes' stores and logs are in {folder}.", sep="\n")
         return 1
     shutil.rmtree(folder)
     return 0

@@ -1,4 +1,4 @@
-"""A cluster of whole servers, driven through the Vault HTTP API."""
+"""A cluster of server processes, driven through the Vault HTTP API."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _LATER = aiohttp.ClientTimeout(total=60.0)
 
 
 class ServerCluster:
-    """A secret written to KV version 1 is one commit."""
+    """A cluster of server processes with a KV version 1 mount, where each write is one commit."""
 
     services = ("raft", "api", "echo")
 
@@ -35,11 +35,11 @@ class ServerCluster:
             (self._folder / f"n{n}").mkdir()
             (self._folder / f"n{n}.hcl").write_text(self._config(n))
             await self.launch(n)
-        made = await self.until(0, "PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-        self.key, self.token = made["keys"][0], made["root_token"]
+        init_result = await self.until(0, "PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        self.key, self.token = init_result["keys"][0], init_result["root_token"]
         await asyncio.gather(*map(self.unseal, range(len(self.servers))))
         await self.until(0, "POST", "sys/mounts/lab", {"type": "kv", "options": {"version": "1"}})
-        # Not to wait for what nobody measures: how long a node is watched before it may vote.
+        # Shorten the stabilization time before a node may vote, since no test measures it.
         autopilot = {"server_stabilization_time": "1s"}
         await self.until(0, "POST", "sys/storage/raft/autopilot/configuration", autopilot)
         await self.voters()
@@ -66,48 +66,50 @@ class ServerCluster:
         await self.servers[n].start([*self._network.inside(n), *command])
 
     async def ask(
-        self, n: int, method: str, path: str, body: Any = None, patience: aiohttp.ClientTimeout = _SOON
+        self, n: int, method: str, path: str, body: Any = None, request_timeout: aiohttp.ClientTimeout = _SOON
     ) -> tuple[int, Any]:
         headers = {"X-Vault-Token": self.token} if self.token else {}
         url = f"{self.url(n)}/v1/{path}"
-        async with self._client.request(method, url, json=body, headers=headers, timeout=patience) as answer:
-            return answer.status, (await answer.json()) if answer.content_type == "application/json" else None
+        async with self._client.request(method, url, json=body, headers=headers, timeout=request_timeout) as response:
+            return response.status, (await response.json()) if response.content_type == "application/json" else None
 
     async def until(self, n: int, method: str, path: str, body: Any = None) -> Any:
-        """The answer, once there is one."""
-        status, answer = 0, None
+        """Retry a request until it succeeds, and return the response body. Raises RuntimeError on timeout."""
+        status, response = 0, None
         try:
             async with asyncio.timeout(_SOME_TIME):
                 while True:
                     try:
-                        status, answer = await self.ask(n, method, path, body, _LATER)
+                        status, response = await self.ask(n, method, path, body, _LATER)
                     except (OSError, aiohttp.ClientError, TimeoutError) as error:
-                        answer = error
+                        response = error
                     else:
                         if status < 400:
-                            return answer
+                            return response
                     await asyncio.sleep(0.1)
         except TimeoutError:
-            words = self.servers[n].last_words()
-            raise RuntimeError(f"{path} of node {n}: {status} {answer}\n{words}") from None
+            log_tail = self.servers[n].last_words()
+            raise RuntimeError(f"{path} of node {n}: {status} {response}\n{log_tail}") from None
 
     async def unseal(self, n: int) -> None:
-        """It is a member once it is unsealed; before it knows its cluster it refuses the key."""
+        """Unseal node ``n``, which makes it a member. Retries, because it rejects the key until it has found its
+        cluster.
+        """
         async with asyncio.timeout(_SOME_TIME):
             while (await self.until(n, "PUT", "sys/unseal", {"key": self.key}))["sealed"]:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
 
     async def voters(self) -> None:
-        """Wait until all are."""
+        """Wait until all nodes are voters."""
         async with asyncio.timeout(_SOME_TIME):
             while True:
-                answer = await self.until(0, "GET", "sys/storage/raft/configuration")
-                if sum(server["voter"] for server in answer["data"]["config"]["servers"]) == len(self.servers):
+                response = await self.until(0, "GET", "sys/storage/raft/configuration")
+                if sum(server["voter"] for server in response["data"]["config"]["servers"]) == len(self.servers):
                     return
                 await asyncio.sleep(0.1)
 
     async def leader(self) -> int:
-        """Wait until one leads."""
+        """Wait until a node is the leader, and return its index."""
         async with asyncio.timeout(_SOME_TIME):
             while True:
                 leads = await asyncio.gather(*map(self.leads, range(len(self.servers))))

@@ -1,4 +1,4 @@
-"""Tokens of an old server work on nodes that follow the active one."""
+"""Migrated tokens work on standby nodes."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ async def test_a_standby_knows_them_by_every_text_and_accessor(two):
     await adopt(active, token(ID))
     await two.settled()
     for text in (ID, signed(ID), batch(), batch("hvb.", f3=ID)):
-        answer = await standby.ask("GET", "auth/token/lookup-self", token=text)
-        assert answer.status == 200, answer.body
-        assert answer.json["data"]["id"] == text
-    answer = await standby.ask("POST", "auth/token/lookup-accessor", {"accessor": accessor(ID)})
-    assert answer.json["data"]["accessor"] == accessor(ID)
+        response = await standby.ask("GET", "auth/token/lookup-self", token=text)
+        assert response.status == 200, response.body
+        assert response.json["data"]["id"] == text
+    response = await standby.ask("POST", "auth/token/lookup-accessor", {"accessor": accessor(ID)})
+    assert response.json["data"]["accessor"] == accessor(ID)
     assert standby.link.connections == 0
 
 
@@ -26,7 +26,7 @@ async def test_a_standby_that_becomes_active_renews_and_revokes_them(two):
     await adopt(active, token(ID))
     two.lead(1)
     await two.settled()
-    answer = await standby.ask("POST", "auth/token/renew-self", {"increment": "2h"}, token=signed(ID))
-    assert answer.json["auth"]["lease_duration"] == 7200
+    response = await standby.ask("POST", "auth/token/renew-self", {"increment": "2h"}, token=signed(ID))
+    assert response.json["auth"]["lease_duration"] == 7200
     assert (await standby.ask("POST", "auth/token/revoke-accessor", {"accessor": accessor(ID)})).status == 204
     assert (await standby.ask("GET", "auth/token/lookup-self", token=ID)).status == 403

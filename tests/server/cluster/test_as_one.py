@@ -1,4 +1,4 @@
-"""Whatever is asked of whichever node, while leadership moves: the answers are those of one server."""
+"""A cluster responds like a single server, whichever node gets the request and however leadership moves."""
 
 from __future__ import annotations
 
@@ -29,34 +29,34 @@ _VARYING = frozenset(
 
 
 def shape(value):
-    """An answer without what is different every time."""
+    """Return a response body without the fields that differ on every request."""
     if isinstance(value, dict):
-        return {key: shape(each) for key, each in value.items() if key not in _VARYING}
-    return [shape(each) for each in value] if isinstance(value, list) else value
+        return {key: shape(item) for key, item in value.items() if key not in _VARYING}
+    return [shape(item) for item in value] if isinstance(value, list) else value
 
 
-def steps(chance: random.Random, count: int):
-    """Requests, as verb, path and body, and whether the token with few rights makes them."""
+def steps(rng: random.Random, count: int):
+    """Yield random requests as (verb, path, body, whether to use the restricted token)."""
     for number in range(count):
-        few = chance.random() < 0.3
-        kind = chance.randrange(9)
-        path = chance.choice(PATHS)
+        restricted = rng.random() < 0.3
+        kind = rng.randrange(9)
+        path = rng.choice(PATHS)
         if kind < 3:
-            yield "GET", path, None, few
+            yield "GET", path, None, restricted
         elif kind < 5:
-            yield "POST", path, {"data": {"v": number}} if path.startswith("kv-v2") else {"v": number}, few
+            yield "POST", path, {"data": {"v": number}} if path.startswith("kv-v2") else {"v": number}, restricted
         elif kind == 5:
-            yield "DELETE", path, None, few
+            yield "DELETE", path, None, restricted
         elif kind == 6:
-            mount = chance.choice(("one", "two", "team/sys/mounts/kv"))
-            where = mount if "/" in mount else f"sys/mounts/{mount}"
-            yield chance.choice((("POST", where, {"type": "kv"}, False), ("DELETE", where, None, False)))
+            mount = rng.choice(("one", "two", "team/sys/mounts/kv"))
+            mount_path = mount if "/" in mount else f"sys/mounts/{mount}"
+            yield rng.choice((("POST", mount_path, {"type": "kv"}, False), ("DELETE", mount_path, None, False)))
         elif kind == 7:
-            yield "GET", chance.choice(READS), None, few
+            yield "GET", rng.choice(READS), None, restricted
         else:
-            yield chance.choice(
+            yield rng.choice(
                 (
-                    ("PUT", "sys/policies/acl/p", {"policy": chance.choice(POLICIES)}, False),
+                    ("PUT", "sys/policies/acl/p", {"policy": rng.choice(POLICIES)}, False),
                     ("POST", "sys/namespaces/team", {}, False),
                     ("POST", "sys/quotas/lease-count/q", {"max_leases": 1000 + number}, False),
                     ("DELETE", "sys/quotas/lease-count/q", None, False),
@@ -69,31 +69,31 @@ def steps(chance: random.Random, count: int):
 
 @pytest.mark.parametrize("seed", range(4))
 async def test_many_nodes_answer_as_one_does(seed):
-    chance = random.Random(seed)
-    alone = await Server().start(("kv-v2",))
-    async with serving(alone) as client, cluster(3) as many:
+    rng = random.Random(seed)
+    single = await Server().start(("kv-v2",))
+    async with serving(single) as client, cluster(3) as three:
 
-        async def one(verb, path, body, token):
+        async def request_single(verb, path, body, token):
             return await client.ask(verb, f"/v1/{path}", body, token)
 
-        first = many.nodes[0]
+        first = three.nodes[0]
         tokens = []
-        for server in (alone, first):
+        for server in (single, first):
             await server.policy("p", POLICIES[0])
             tokens.append(await server.token(["p"]))
-        for verb, path, body, few in steps(chance, 150):
-            if chance.random() < 0.05:
-                many.lead(chance.randrange(3))
-            node = chance.choice(many.nodes)
-            expected = await one(verb, path, body, tokens[0] if few else alone.root)
-            answer = await node.ask(verb, path, body, tokens[1] if few else None)
-            assert (answer.status, shape(answer.json if answer.body else None)) == (
+        for verb, path, body, restricted in steps(rng, 150):
+            if rng.random() < 0.05:
+                three.lead(rng.randrange(3))
+            node = rng.choice(three.nodes)
+            expected = await request_single(verb, path, body, tokens[0] if restricted else single.root)
+            response = await node.ask(verb, path, body, tokens[1] if restricted else None)
+            assert (response.status, shape(response.json if response.body else None)) == (
                 expected.status, shape(expected.json if expected.body else None),
-            ), (verb, path, body, few)  # fmt: skip
+            ), (verb, path, body, restricted)  # fmt: skip
 
 
 STRANGE = "kv-v2/data/%61", "sys/rekey/init", "team/kv/x", "team/sys/seal-status", "team/sys/metrics"
-"""None of these is recorded by the standby and then forwarded, because its own entry could come late."""
+"""The standby does not both audit and forward any of these, since its own audit entry could arrive late."""
 _OF_ONE_ENTRY = frozenset({"id", "remote_port", "time"})
 
 
@@ -107,22 +107,25 @@ async def test_a_standby_answers_and_records_strange_requests_as_the_active_node
             ("POST", "sys/audit/file", {"type": "file", "options": {"file_path": "discard"}}),
         ):
             await active.ask(verb, path, body)
-        await standby.ask("GET", "sys/mounts")  # by now it has the device too
+        await standby.ask("GET", "sys/mounts")  # By now the standby has the audit device too.
         logs = [Memory(), Memory()]
         for node, log in zip(two.nodes, logs, strict=True):
             node.core.audit.devices["file/"].channel.device = log
 
-        async def asked(node, path, token):
-            """The answer, and its audit entries on the node that has given it."""
+        async def request_with_audit(node, path, token):
+            """Return the status, the body, and the audit entries of the node that handled the request."""
             for log in logs:
                 log.written.clear()
-            answer = await node.ask("GET", path, None, token)
+            response = await node.ask("GET", path, None, token)
             entries = [orjson.loads(line) for line in logs[0].written or logs[1].written]
             for entry in entries:
                 for part in (entry, entry["request"]):
                     for name in _OF_ONE_ENTRY & part.keys():
                         del part[name]
-            return answer.status, shape(orjson.loads(answer.body or b"null")), entries
+            return response.status, shape(orjson.loads(response.body or b"null")), entries
 
         for path, token in itertools.product(STRANGE, (None, "", "wrong")):
-            assert await asked(standby, path, token) == await asked(active, path, token), (path, token)
+            assert await request_with_audit(standby, path, token) == await request_with_audit(active, path, token), (
+                path,
+                token,
+            )

@@ -1,4 +1,4 @@
-"""Which members autopilot promotes and removes, over an engine that says what the test wants."""
+"""Which members autopilot promotes and removes, tested with a fake Raft engine."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from caveau.storage.raft.interface import Configuration, Peer, Role, Server, Sta
 
 
 class Engine:
-    """``is_leader`` from the beginning, as ``a``."""
+    """A fake engine for node ``a``, which is the leader from the start."""
 
     is_leader = True
 
@@ -79,7 +79,7 @@ async def test_a_non_voter_votes_after_it_has_been_well_without_a_break():
 def test_who_is_not_there_or_lacks_much_is_not_well(peer):
     cluster = Cluster(Server("b", "b:1"))
     cluster.engine.peers["b"] = peer
-    assert [each.healthy for each in cluster.autopilot.look(AutopilotSettings())] == [True, False]
+    assert [health.healthy for health in cluster.autopilot.look(AutopilotSettings())] == [True, False]
 
 
 async def test_nodes_that_are_gone_for_long_are_removed_while_enough_stay():
@@ -87,14 +87,14 @@ async def test_nodes_that_are_gone_for_long_are_removed_while_enough_stay():
     for name in "de":
         cluster.engine.peers[name] = Peer(name, False, 50, 90000.0)
     await cluster.autopilot.tick()
-    assert cluster.removed == []  # it was not asked to
+    assert cluster.removed == []  # Cleanup is not enabled.
     await cluster.autopilot.configure({"cleanup_dead_servers": True, "min_quorum": 4})
     await cluster.autopilot.tick()
-    assert cluster.removed == []  # it leads only since now, and has not waited for them
+    assert cluster.removed == []  # It has only just become leader, so the threshold has not passed.
     cluster.clock.advance(86401)
     await cluster.autopilot.tick()
     await cluster.autopilot.tick()
-    assert cluster.removed == ["d"]  # four are to stay
+    assert cluster.removed == ["d"]  # min_quorum is 4.
 
 
 async def test_a_node_that_restarts_is_not_removed():
@@ -133,18 +133,18 @@ async def test_settings_that_cannot_be(changes, problem):
 async def test_metrics_show_how_many_members_can_fail():
     cluster = Cluster(Server("b", "b:1"), Server("c", "c:1"))
 
-    def shown():
-        return {" ".join((key.name, *(text for _, text in key.labels))): found for key, found in measure()}
+    def gauges():
+        return {" ".join((key.name, *(text for _, text in key.labels))): value for key, value in measure()}
 
     measure = cluster.autopilot.measure
-    assert not shown()
+    assert not gauges()
     await cluster.autopilot.tick()
-    assert (shown()["autopilot.healthy"], shown()["autopilot.failure_tolerance"]) == (1, 1)
+    assert (gauges()["autopilot.healthy"], gauges()["autopilot.failure_tolerance"]) == (1, 1)
     cluster.engine.peers["c"] = Peer("c", False, 100, 60.0)
     await cluster.autopilot.tick()
-    assert shown() == {
+    assert gauges() == {
         "autopilot.healthy": 0, "autopilot.failure_tolerance": 0,
         "autopilot.node.healthy a": 1, "autopilot.node.healthy b": 1, "autopilot.node.healthy c": 0,
     }  # fmt: skip
     cluster.engine.is_leader = False
-    assert not shown()
+    assert not gauges()

@@ -1,4 +1,4 @@
-"""Three nodes over real sockets: they join, lead in turn, go, and change their certificates under load."""
+"""Nodes on real sockets that join, change leadership, leave, and renew their certificates under load."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ def ids(member: Member) -> list[str]:
 
 
 async def lead(*nodes: Member) -> Member:
+    """Wait until one of ``nodes`` is the leader, and return the leader with the highest term."""
     await until(lambda: any(node.leads for node in nodes))
     return max((node for node in nodes if node.leads), key=lambda node: node.cluster.engine.status.term)
 
@@ -46,25 +47,25 @@ async def test_a_node_joins_with_the_unseal_key_and_has_what_the_others_have(tmp
         assert (ids(a), voters(a)) == (["a", "b"], ["a"])
         assert await b.cluster.read("some/key") == b"value"
         assert b.cluster.engine.leader.id == "a"
-        await b.join(a)  # it is a member: nothing happens
+        await b.join(a)  # Joining again is a no-op.
         assert ids(a) == ["a", "b"]
 
 
 async def test_maintenance_continues_after_an_unexpected_failure(tmp_path, monkeypatch):
     """For example the temporary file for a new certificate, which does not fit on the disk."""
     monkeypatch.setattr("caveau.server.cluster.cluster._TICK_SECONDS", 0.0)
-    failed, again = iter([True]), asyncio.Event()
+    failed, retried = iter([True]), asyncio.Event()
 
     async def tend() -> None:
         if next(failed, False):
             raise OSError(28, "No space left on device")
-        again.set()
+        retried.set()
 
     async with members(tmp_path, "a") as (a,):
         monkeypatch.setattr(a.cluster, "tend", tend)
         await a.initialize()
         async with asyncio.timeout(120):
-            await again.wait()
+            await retried.wait()
 
 
 async def test_nodes_that_join_at_once_do_not_keep_each_other_out(tmp_path):
@@ -78,14 +79,14 @@ async def test_a_node_that_was_not_taken_in_can_be_given_its_key_again(tmp_path,
     async with members(tmp_path, "a", "b") as (a, b):
         key = await a.initialize()
         await b.join(a)
-        a.clock.advance(3600)  # nobody was there with the key when it started
+        a.clock.advance(3600)  # The operator enters the key much later.
         add = a.cluster.engine.add
         monkeypatch.setattr(a.cluster.engine, "add", refused)
         with pytest.raises(StoreError, match="not now"):
             await b.seal.unseal(key)
         monkeypatch.setattr(a.cluster.engine, "add", add)
         await b.seal.unseal(key)
-        await b.seal.unseal(key)  # its state is on its way
+        await b.seal.unseal(key)  # Its state is still being replicated.
         await until(lambda: not b.seal.sealed)
 
 
@@ -102,7 +103,7 @@ async def test_a_join_token_is_good_for_one_node_and_a_time(tmp_path):
         with pytest.raises(InvalidRequest, match=r"has joined a cluster|already initialized"):
             await initialize(b.seal, secret_shares=1, secret_threshold=1)
         await until(lambda: b.cluster.engine.status.last_applied >= a.cluster.engine.status.commit_index)
-        assert b.seal.sealed  # it has everything, and nobody gave it a key
+        assert b.seal.sealed  # It has all the data, but no unseal key yet.
         await b.seal.unseal(key)
         assert not b.seal.sealed
         for used in (token, token[:-2] + "AA"):
@@ -198,9 +199,9 @@ async def test_a_voter_that_lost_its_disk_does_not_come_back_as_if_nothing_was(t
 
 
 async def test_a_node_says_why_the_cluster_refuses_it_although_it_also_asks_others(tmp_path):
-    """The same configuration on all nodes names each of them, so also this one."""
+    """When all nodes share one configuration, the join targets include the node itself."""
     async with cluster(tmp_path, "a", "b") as ((a, _), key), members(tmp_path / "again", "b") as (new,):
-        targets = [JoinTarget(leader_api_addr=each.api) for each in (new, a, new)]
+        targets = [JoinTarget(leader_api_addr=node.api) for node in (new, a, new)]
         await new.cluster.joining.join(*targets, non_voter=False)
         with pytest.raises(StoreError, match="already has a node with the node_id b") as refused:
             await new.seal.unseal(key)
@@ -226,7 +227,7 @@ async def test_a_new_node_votes_once_it_has_been_well_for_a_time_unless_it_never
         await until(lambda: all(peer.connected and peer.match_index == a.cluster.engine.status.last_index
                                 for peer in a.cluster.engine.status.peers))  # fmt: skip
         await a.cluster.autopilot.tick()
-        a.clock.advance(-3600)  # which was wrong
+        a.clock.advance(-3600)  # The clock is corrected backwards.
         await a.cluster.autopilot.tick()
         a.clock.advance(9)
         await a.cluster.autopilot.tick()
@@ -287,7 +288,7 @@ async def test_leadership_goes_on_when_the_leader_steps_down_or_is_sealed(tmp_pa
         await second.seal.seal()
         third = await lead(*{a, b, c} - {second})
         await third.cluster.write({"some/key": b"3"})
-        await second.seal.unseal(key)  # its own certificate, from what it has
+        await second.seal.unseal(key)  # It issues its own certificate from its local data.
         await until(lambda: second.cluster.engine.leader is not None)
         await until(lambda: second.cluster.engine.status.last_applied >= third.cluster.engine.status.commit_index)
         assert await second.cluster.read("some/key") == b"3"
@@ -312,16 +313,16 @@ async def test_certificates_are_renewed_and_connections_stay(tmp_path):
         old = a.cluster.tls.credentials
         await a.cluster.tend()
         assert a.cluster.tls.credentials is old
-        links = {node: list(found) for node, found in a.store.transport._connections.items()}
+        links = {node: list(connections) for node, connections in a.store.transport._connections.items()}
         for member in (a, b):
             member.clock.advance(17 * 3600)
             await member.cluster.tend()
         assert a.cluster.tls.credentials is not old
         assert a.cluster.tls.credentials.ends > old.ends
         await a.cluster.write({"some/key": b"1"})
-        assert {node: list(found) for node, found in a.store.transport._connections.items()} == links
-        for found in links.values():  # and new ones use the new certificates
-            for link in found:
+        assert {node: list(connections) for node, connections in a.store.transport._connections.items()} == links
+        for connections in links.values():  # New connections use the new certificates.
+            for link in connections:
                 link.close()
         await until(lambda: set(a.store.transport._connections.get("b", ())) - set(links["b"]))
         await until(lambda: all(peer.connected for peer in engine.status.peers))
@@ -332,9 +333,9 @@ async def test_members_say_who_they_are_and_whom_they_take_for_the_leader(tmp_pa
     async with cluster(tmp_path, "a", "b") as ((a, b), _):
         for member in (a, b):
             for server in member.cluster.engine.status.configuration.servers:
-                about = await member.cluster.ask(server)
-                assert (about.id, about.cluster_addr) == (server.id, f"https://{server.address}")
-                assert bool(about.active_since) == (server.id == "a")
+                description = await member.cluster.ask(server)
+                assert (description.id, description.cluster_addr) == (server.id, f"https://{server.address}")
+                assert bool(description.active_since) == (server.id == "a")
 
 
 class Echo(asyncio.Protocol):
@@ -390,12 +391,12 @@ async def test_a_node_looks_for_its_cluster_until_there_is_one(tmp_path):
 
 
 async def test_a_certificate_from_when_the_clock_was_ahead_is_replaced(tmp_path):
-    """The other nodes would not accept it for hours, and there might be no majority."""
+    """Otherwise the other nodes would reject it for hours, which could cost the quorum."""
     async with cluster(tmp_path, "a", "b") as ((a, b), _):
-        right = b.clock.now
-        b.clock.now = time.time() + 3 * 3600  # until a time server has been asked
+        correct_time = b.clock.now
+        b.clock.now = time.time() + 3 * 3600  # before the clock is synchronized
         await b.cluster.renew()
-        b.clock.now = right
+        b.clock.now = correct_time
         await b.cluster.tend()
         old = list(a.store.transport._connections["b"])
         for link in old:

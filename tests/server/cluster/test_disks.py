@@ -1,4 +1,4 @@
-"""What disks do to whole servers: full ones, and those on which something is not as it was."""
+"""Server processes with full or corrupted disks."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FULL = 2 << 20  # bytes: less than what a test writes, and more than the log fil
 
 @contextmanager
 def full(node: Node) -> Iterator[None]:
-    """No file of the node's may grow beyond ``FULL``: what a full disk does, near enough."""
+    """Approximate a full disk by limiting the size of the node's files to ``MAX_FILE_BYTES``."""
     pid = node.server.pid
     before = resource.prlimit(pid, resource.RLIMIT_FSIZE)
     resource.prlimit(pid, resource.RLIMIT_FSIZE, (FULL, before[1]))
@@ -38,8 +38,8 @@ def write(node: Node, token: str, name: str) -> tuple[int, str]:
     body = json.dumps({"v": "x" * 100_000 + name})
     with closing(http.client.HTTPConnection("127.0.0.1", node.port, timeout=15)) as connection:
         connection.request("POST", f"/v1/kv/{name}", body, {"X-Vault-Token": token})
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode()
+        response = connection.getresponse()
+        return response.status, response.read().decode()
 
 
 def enable_kv(cluster: Three) -> None:
@@ -69,10 +69,10 @@ def test_a_leader_with_a_full_disk_is_followed_by_another_and_comes_back_by_itse
         until(lambda: a.ask("sys/health")[0] == 473)
         assert a.server.pid == pid
         assert "there is room on the disk again" in a.log
-        until(lambda: a.ask("kv/after", cluster.token)[0] == 200)  # it has found the one that leads
+        until(lambda: a.ask("kv/after", cluster.token)[0] == 200)  # It has found the leader.
         for name in stored:
-            status, answer = a.ask(f"kv/{name}", cluster.token)
-            assert (status, answer["data"]["v"][100_000:]) == (200, name)
+            status, response = a.ask(f"kv/{name}", cluster.token)
+            assert (status, response["data"]["v"][100_000:]) == (200, name)
         assert a.ask("kv/refused", cluster.token)[0] == 404
 
 
@@ -80,15 +80,15 @@ def test_a_lone_server_with_a_full_disk_still_answers_reads(tmp_path: Path) -> N
     a = Node(CAVEAU, tmp_path / "a", "a", free_port())
     with closing(a):
         a.start()
-        made = a.client.sys.initialize(secret_shares=1, secret_threshold=1)
-        a.client.token = token = made["root_token"]
-        a.client.sys.submit_unseal_key(made["keys"][0])
+        init_result = a.client.sys.initialize(secret_shares=1, secret_threshold=1)
+        a.client.token = token = init_result["root_token"]
+        a.client.sys.submit_unseal_key(init_result["keys"][0])
         a.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
         assert write(a, token, "first")[0] == 204
         with full(a):
             assert 503 in (write(a, token, f"k{i}")[0] for i in range(100))
-            status, answer = a.ask("kv/first", token)
-            assert (status, answer["data"]["v"][100_000:]) == (200, "first")
+            status, response = a.ask("kv/first", token)
+            assert (status, response["data"]["v"][100_000:]) == (200, "first")
             assert a.ask("kv/first", "wrong")[0] == 403
             assert write(a, token, "refused")[0] == 503
         until(lambda: write(a, token, "after")[0] == 204)
@@ -107,7 +107,7 @@ def test_damage_is_named_and_the_node_stays_out_until_it_joins_anew(tmp_path: Pa
             names = count()
             while len(segments()) < 2:
                 assert write(a, cluster.token, f"k{next(names)}")[0] == 204
-            # Until something is in the last one, the one before does not say that it is there.
+            # The previous segment refers to the last one only once that contains a record.
             assert write(a, cluster.token, f"k{next(names)}")[0] == 204
             index = a.ask("sys/leader")[1]["raft_committed_index"]
             until(lambda: c.ask("sys/leader")[1]["raft_applied_index"] >= index)
@@ -146,7 +146,7 @@ def test_damage_is_named_and_the_node_stays_out_until_it_joins_anew(tmp_path: Pa
 
 
 def tear(path: Path) -> None:
-    """A record of which only the beginning is there."""
+    """Append a torn record, of which only the beginning is written, to a WAL segment."""
     data = bytearray(path.read_bytes())
     number = int(path.stem, 16)
     reader = SegmentReader(bytes(data), number)

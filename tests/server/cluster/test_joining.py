@@ -33,8 +33,8 @@ async def test_a_node_tries_to_join_again_after_any_failure(monkeypatch, caplog)
     monkeypatch.setattr(joining, "_AGAIN", 0)
     monkeypatch.setattr(node, "join", join)
     node.begin(non_voter=False)
-    (trying,) = node._tasks
-    await trying
+    (task,) = node._tasks
+    await task
     assert "No space left on device" in caplog.text
     assert caplog.messages[-1] == "this node has found a cluster, and joins it when it is unsealed"
 
@@ -47,7 +47,7 @@ async def test_a_node_that_is_initialized_looks_for_no_cluster_any_more(tmp_path
 
 
 async def test_a_node_does_not_wait_for_the_shares_of_a_cluster_of_openbao(monkeypatch):
-    """Its configuration may still name the old servers. It must be possible to initialize it."""
+    """The node's configuration may still list the old servers, and that must not prevent initializing it."""
 
     async def call(self, path, body):
         shares = {"type": "shamir", "secret_shares": 5, "secret_threshold": 3}

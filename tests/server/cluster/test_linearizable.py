@@ -72,14 +72,14 @@ def test_what_cannot_have_been(name: str) -> None:
 
 
 def test_it_finds_what_trying_all_orders_finds() -> None:
-    chance = random.Random(1)
-    found = [0, 0]
+    rng = random.Random(1)
+    counts = [0, 0]
     for _ in range(800):
-        history = [_any(chance) for _ in range(chance.randint(2, 5))]
-        answer = linearizable(history)
-        assert answer == _by_trying(history), history
-        found[answer] += 1
-    assert min(found) > 100
+        history = [_any(rng) for _ in range(rng.randint(2, 5))]
+        verdict = linearizable(history)
+        assert verdict == _by_trying(history), history
+        counts[verdict] += 1
+    assert min(counts) > 100
 
 
 def test_a_long_history_with_many_that_have_no_answer() -> None:
@@ -87,35 +87,36 @@ def test_a_long_history_with_many_that_have_no_answer() -> None:
     for number in range(60):
         history += [write(at, NEVER, f"lost{number}"), delete(at, NEVER)]
     for number in range(200):
-        version += 1 if number % 30 else 2  # one of the lost was there
+        version += 1 if number % 30 else 2  # One of the lost writes took effect.
         history += [write(at, at + 3, f"{number}", version), read(at + 3.5, at + 4, f"{number}", version)]
         at += 4
     assert linearizable(history)
     assert not linearizable([*history, read(at, at + 1, "0", 1)])
 
 
-def _any(chance: random.Random) -> Operation:
-    began = chance.randint(0, 9)
-    ended, value = began + chance.randint(1, 5), chance.choice("ab")
-    make = chance.choice(
+def _any(rng: random.Random) -> Operation:
+    began = rng.randint(0, 9)
+    ended, value = began + rng.randint(1, 5), rng.choice("ab")
+    make = rng.choice(
         [
-            lambda: write(began, ended, value, chance.randint(1, 2)),
+            lambda: write(began, ended, value, rng.randint(1, 2)),
             lambda: write(began, NEVER, value),
-            lambda: read(began, ended, *chance.choice([("a", 1), ("b", 1), ("b", 2), (None, 0), (None, 1)])),
-            lambda: cas(began, chance.choice([ended, NEVER]), value, chance.randint(0, 1)),
-            lambda: refused(began, ended, chance.randint(0, 1)),
-            lambda: delete(began, chance.choice([ended, NEVER])),
+            lambda: read(began, ended, *rng.choice([("a", 1), ("b", 1), ("b", 2), (None, 0), (None, 1)])),
+            lambda: cas(began, rng.choice([ended, NEVER]), value, rng.randint(0, 1)),
+            lambda: refused(began, ended, rng.randint(0, 1)),
+            lambda: delete(began, rng.choice([ended, NEVER])),
         ]
     )
     return make()
 
 
 def _by_trying(history: list[Operation]) -> bool:
-    needed = [operation for operation in history if operation.answered]
-    rest = [operation for operation in history if not operation.answered]
-    for count in range(len(rest) + 1):
-        for some in itertools.combinations(rest, count):
-            for order in itertools.permutations([*needed, *some]):
+    """Check linearizability by trying every permutation."""
+    required = [operation for operation in history if operation.answered]
+    optional = [operation for operation in history if not operation.answered]
+    for count in range(len(optional) + 1):
+        for subset in itertools.combinations(optional, count):
+            for order in itertools.permutations([*required, *subset]):
                 if any(b.ended < a.began for a, b in itertools.combinations(order, 2)):
                     continue
                 register: Register | None = Register()

@@ -21,9 +21,9 @@ def test_the_stages_and_what_vault_calls_them():
     measures.collect()
     engine.status.peers = []
     measures.collect()  # the same commit is not counted again
-    found = {timing.key.name: timing.current for timing in metrics.all_timings() if timing.count}
-    assert {summary.count for summary in found.values()} == {1}
-    assert {name: round(summary.total * 1000) for name, summary in found.items()} == {
+    summaries = {timing.key.name: timing.current for timing in metrics.all_timings() if timing.count}
+    assert {summary.count for summary in summaries.values()} == {1}
+    assert {name: round(summary.total * 1000) for name, summary in summaries.items()} == {
         "raft.commit.queue": 1, "raft.commit.write": 2, "raft.commit.fsync": 4, "raft.commit.quorum": 8,
         "raft.commit.apply": 16, "raft.commit.total": 31, "raft.leader.dispatchLog": 6, "raft.commitTime": 14,
         "raft.replication.round_trip": 14, "raft.replication.fsync": 3, "raft.leader.lastContact": 50,

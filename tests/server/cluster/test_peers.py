@@ -1,4 +1,4 @@
-"""``peers.json``: taken up at a start, once, and refused whole if it is not right."""
+"""Recovery with ``peers.json``, which is applied once at startup and rejected entirely if it is invalid."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ async def test_a_new_store_does_not_hide_that_of_sqlite_in_its_directory(tmp_pat
     await old.open()
     await old.commit({"k": b"v"})
     await old.close()
-    for _ in range(2):  # nor at the second start
+    for _ in range(2):  # The second start must fail too.
         store = await asyncio.to_thread(ClusterStore.from_config, {"path": str(tmp_path), "node_id": "a"})
         with pytest.raises(StoreError, match="operator migrate"):
             await store.open()

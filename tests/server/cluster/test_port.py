@@ -1,4 +1,4 @@
-"""The port of a cluster opens and closes at any moment, and nobody who comes is lost."""
+"""The cluster port can be paused and resumed at any time without losing a connection."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ABOUT = Description("a", "host", "", "", "")
 class Opened:
     port: Port
     number: int
-    context: ssl.SSLContext  # of who asks
+    context: ssl.SSLContext  # the client's TLS context
 
     async def ask(self) -> Description:
         reader, writer = await asyncio.open_connection(
@@ -48,29 +48,29 @@ async def opened(tmp_path: Path) -> AsyncIterator[Opened]:
     client, server = await asyncio.to_thread(authority.contexts, "a")
     client.check_hostname = False
     client.set_alpn_protocols([HELLO])
-    made = Port(server)
-    made.protocols[HELLO] = lambda: Answering(introduce)
-    number = made.bind("127.0.0.1", 0)
-    made.serve()
-    yield Opened(made, number, client)
-    made.close()
+    listener = Port(server)
+    listener.protocols[HELLO] = lambda: Answering(introduce)
+    number = listener.bind("127.0.0.1", 0)
+    listener.serve()
+    yield Opened(listener, number, client)
+    listener.close()
 
 
 async def test_who_comes_while_it_is_closed_waits(opened: Opened) -> None:
     assert await opened.ask() == ABOUT
     opened.port.pause()
-    asking = [asyncio.create_task(opened.ask()) for _ in range(5)]
-    assert not (await asyncio.wait(asking, timeout=0.1))[0]
+    requests = [asyncio.create_task(opened.ask()) for _ in range(5)]
+    assert not (await asyncio.wait(requests, timeout=0.1))[0]
     opened.port.serve()
-    assert await asyncio.gather(*asking) == [ABOUT] * 5
+    assert await asyncio.gather(*requests) == [ABOUT] * 5
 
 
 async def test_who_has_just_come_when_it_closes_is_not_lost(opened: Opened) -> None:
-    asking = [asyncio.create_task(opened.ask()) for _ in range(5)]
+    requests = [asyncio.create_task(opened.ask()) for _ in range(5)]
     await until(lambda: bool(opened.port._handshakes))
     opened.port.pause()
     opened.port.serve()
-    assert await asyncio.gather(*asking) == [ABOUT] * 5
+    assert await asyncio.gather(*requests) == [ABOUT] * 5
 
 
 async def test_nobody_is_accepted_after_its_end(opened: Opened) -> None:
@@ -84,12 +84,12 @@ async def test_it_goes_on_when_there_are_files_to_open_again(
 ) -> None:
     monkeypatch.setattr(port, "_AGAIN", 0.01)
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    asking = asyncio.create_task(opened.ask())
-    await asyncio.sleep(0)  # its socket is there
+    request = asyncio.create_task(opened.ask())
+    await asyncio.sleep(0)  # Let the client create its socket first.
     resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
     try:
         await asyncio.sleep(0.05)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     assert "Too many open files" in caplog.text
-    assert await asking == ABOUT
+    assert await request == ABOUT

@@ -1,4 +1,4 @@
-"""The unseal key is replaced while the leadership changes."""
+"""Rekeying during a leadership change."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from .members import cluster
 
 async def test_new_shares_are_shown_though_another_node_leads_now(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with cluster(tmp_path, "a", "b", "c") as ((a, b, _), key):
-        real = a.store.commit
+        real_commit = a.store.commit
 
         def commit(batch: Batch) -> Awaitable[None]:
-            return lose(batch) if STORED_ROOT in batch else real(batch)
+            return commit_and_lose_leadership(batch) if STORED_ROOT in batch else real_commit(batch)
 
-        async def lose(batch: Batch) -> None:
-            await real(batch)
+        async def commit_and_lose_leadership(batch: Batch) -> None:
+            await real_commit(batch)
             await a.cluster.engine.transfer_leadership()
             raise OutcomeUnknown("leadership was lost meanwhile")
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 
 async def read(node) -> str:
-    answer = await node.ask("GET", "kv-v2/data/a")
-    assert answer.status == 200, answer.body
-    return answer.json["data"]["data"]["v"]
+    response = await node.ask("GET", "kv-v2/data/a")
+    assert response.status == 200, response.body
+    return response.json["data"]["data"]["v"]
 
 
 async def test_every_node_reads_what_was_acknowledged_before(two):
@@ -27,12 +27,12 @@ async def test_who_asks_for_a_node_or_a_state_gets_it(two):
 
 
 async def test_what_a_standby_cannot_do_reaches_the_active_node(two):
-    """Such as to encrypt with a key that is not there yet."""
+    """For example, encrypting with a key that does not exist yet."""
     active, standby = two.nodes
     await active.ask("POST", "sys/mounts/transit", {"type": "transit"})
     for number in range(8):
-        answer = await standby.ask("POST", f"transit/encrypt/k{number % 4}", {"plaintext": "YQ=="})
-        assert answer.status == 200, answer.body
+        response = await standby.ask("POST", f"transit/encrypt/k{number % 4}", {"plaintext": "YQ=="})
+        assert response.status == 200, response.body
 
 
 async def test_one_that_is_late_takes_up_first_what_the_active_node_wrote(two):
@@ -58,6 +58,6 @@ async def test_it_ends_with_the_leadership(two):
 async def test_clients_are_told_the_index(two):
     active, _ = two.nodes
     await active.ask("POST", "sys/mounts/transit", {"type": "transit"})
-    answers = [await active.ask("POST", "transit/encrypt/k", {"plaintext": "YQ=="}) for _ in range(7)]
-    assert {answer.status for answer in answers} == {200}
-    assert all(answer.headers["x-vault-index"] for answer in answers)
+    responses = [await active.ask("POST", "transit/encrypt/k", {"plaintext": "YQ=="}) for _ in range(7)]
+    assert {response.status for response in responses} == {200}
+    assert all(response.headers["x-vault-index"] for response in responses)

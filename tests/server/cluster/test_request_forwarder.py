@@ -1,4 +1,4 @@
-"""Requests that are passed on: whose they are, who is believed, and connections that break."""
+"""Request forwarding: client identity, peer authentication and broken connections."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ async def test_both_audit_logs_know_the_request(tmp_path):
     async with cluster() as two:
         active, standby = two.nodes
         await active.ask("POST", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
-        await standby.ask("GET", "sys/mounts")  # by now it has the device too
+        await standby.ask("GET", "sys/mounts")  # By now the standby has the audit device too.
         assert set(standby.core.audit.devices) == {"file/"}
-        answer = await standby.ask("POST", "kv-v2/data/a", {"data": {"v": "1"}})
+        response = await standby.ask("POST", "kv-v2/data/a", {"data": {"v": "1"}})
         await standby.core.audit.close()
         written = await asyncio.to_thread((tmp_path / "log").read_bytes)
         lines = [orjson.loads(line) for line in written.splitlines()]
-        mine = [line for line in lines if line["request"]["id"] == answer.json["request_id"]]
-        assert sorted(line["type"] for line in mine) == ["request", "request", "response"]
-        assert {line["request"]["remote_address"] for line in mine} == {"127.0.0.1"}
+        matching = [line for line in lines if line["request"]["id"] == response.json["request_id"]]
+        assert sorted(line["type"] for line in matching) == ["request", "request", "response"]
+        assert {line["request"]["remote_address"] for line in matching} == {"127.0.0.1"}
 
 
 async def test_the_audit_log_of_a_standby_has_what_that_of_the_active_node_would_have(tmp_path):
@@ -41,7 +41,7 @@ async def test_the_audit_log_of_a_standby_has_what_that_of_the_active_node_would
         await standby.core.audit.close()
         log = await asyncio.to_thread((tmp_path / "log").read_text)
         assert "sys/metrics" in log
-        assert "sys/rekey/init" not in log  # as all that everybody can ask even while the server is sealed
+        assert "sys/rekey/init" not in log  # like every endpoint that is public even while sealed
 
 
 async def test_a_client_on_a_unix_socket_has_no_address(two, tmp_path):
@@ -49,9 +49,9 @@ async def test_a_client_on_a_unix_socket_has_no_address(two, tmp_path):
     seen = []
     handle = active.core.handle
 
-    async def spy(incoming):
-        seen.append((incoming.remote_address, incoming.peer))
-        return await handle(incoming)
+    async def spy(request):
+        seen.append((request.remote_address, request.peer))
+        return await handle(request)
 
     active.core.handle = spy
     listener = Listener(ListenerConfig(type="unix", address=str(tmp_path / "socket")))
@@ -70,9 +70,9 @@ async def test_the_client_is_who_asked_the_other_node(two):
     seen = []
     handle = active.core.handle
 
-    async def spy(incoming):
-        seen.append(incoming)
-        return await handle(incoming)
+    async def spy(request):
+        seen.append(request)
+        return await handle(request)
 
     active.core.handle = spy
     host, port = standby.client.listener.address.rsplit(":", 1)
@@ -84,12 +84,12 @@ async def test_the_client_is_who_asked_the_other_node(two):
         % (standby.root.encode(), len(body), body)
     )
     assert b" 200 " in await reader.readline()
-    (incoming,) = seen
-    assert (incoming.remote_address, incoming.peer) == ("127.0.0.1", writer.get_extra_info("sockname"))
-    assert incoming.peer_certificates == ()
-    assert incoming.id != "mine"
-    assert incoming.headers["x-own"] == "here"
-    assert not [name for name in incoming.headers if name.lower().startswith("x-caveau")]
+    (request,) = seen
+    assert (request.remote_address, request.peer) == ("127.0.0.1", writer.get_extra_info("sockname"))
+    assert request.peer_certificates == ()
+    assert request.id != "mine"
+    assert request.headers["x-own"] == "here"
+    assert not [name for name in request.headers if name.lower().startswith("x-caveau")]
     writer.close()
 
 
@@ -103,9 +103,9 @@ async def test_a_request_may_have_as_many_headers_as_on_the_active_node(two):
 async def test_only_members_are_believed(two):
     active, standby = two.nodes
     active.link.members = False
-    answer = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
-    assert answer.status == 503
-    assert "no longer a member" in answer.errors[0]
+    response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
+    assert response.status == 503
+    assert "no longer a member" in response.errors[0]
 
 
 async def test_a_node_that_is_about_to_end_takes_nothing(two, monkeypatch):
@@ -115,9 +115,9 @@ async def test_a_node_that_is_about_to_end_takes_nothing(two, monkeypatch):
         raise StoreError("this node is not open")
 
     monkeypatch.setattr(active.link, "member", member)
-    answer = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
-    assert answer.status == 503
-    assert "does not lead" in answer.errors[0]
+    response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
+    assert response.status == 503
+    assert "does not lead" in response.errors[0]
 
 
 async def test_a_node_that_was_taken_for_the_active_one_says_so(two):
@@ -125,10 +125,10 @@ async def test_a_node_that_was_taken_for_the_active_one_says_so(two):
     two.log.leader = active.engine
     ports = standby.link._ports
     ports["a"].close()
-    ports["a"] = ports["b"]  # the way to the active node leads back here
-    answer = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
-    assert answer.status == 503
-    assert "does not lead" in answer.errors[0]
+    ports["a"] = ports["b"]  # The address of the active node now leads back to the standby.
+    response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
+    assert response.status == 503
+    assert "does not lead" in response.errors[0]
 
 
 async def test_a_connection_that_breaks_off(two):
@@ -142,7 +142,7 @@ async def test_a_connection_that_breaks_off(two):
 
 
 class Broken:
-    """A leader that takes a request and says ``answer``."""
+    """A fake leader that reads a request, sends the given raw bytes and closes the connection."""
 
     def __init__(self, answer: bytes) -> None:
         self.answer = answer
@@ -160,10 +160,10 @@ class Broken:
             await self.serve(reader, writer)
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
-        made = await asyncio.get_running_loop().create_connection(protocol, *server.sockets[0].getsockname())
+        connection = await asyncio.get_running_loop().create_connection(protocol, *server.sockets[0].getsockname())
         await accepted.wait()
         server.close()
-        return made
+        return connection
 
 
 @pytest.mark.parametrize(
@@ -172,16 +172,16 @@ class Broken:
 async def test_half_an_answer_is_none(two, answer):
     _, standby = two.nodes
     standby.core.role._forwarder = RequestForwarder(Broken(answer))
-    told = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
-    assert told.status == 503
-    assert "whether this was stored is not known" in told.errors[0]
-    told = await standby.ask("GET", "kv-v2/data/a", x_vault_forward="active-node")
-    assert told.status == 503
-    assert "nothing was read" in told.errors[0]
+    response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
+    assert response.status == 503
+    assert "whether this was stored is not known" in response.errors[0]
+    response = await standby.ask("GET", "kv-v2/data/a", x_vault_forward="active-node")
+    assert response.status == 503
+    assert "nothing was read" in response.errors[0]
 
 
 async def test_a_request_goes_with_its_client(two):
-    """What is still on its way when the client has gone would be stored although nobody waits for it."""
+    """Otherwise a request still in transit would be stored after its client has disconnected."""
     ended: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
     class Silent(Broken):
@@ -189,7 +189,7 @@ async def test_a_request_goes_with_its_client(two):
             await reader.readuntil(b"\r\n\r\n")
             client.close()
             try:
-                ended.set_result(not await reader.read())  # an end, after all that was to be sent
+                ended.set_result(not await reader.read())  # a clean EOF after all buffered data
             except ConnectionResetError:
                 ended.set_result(False)
 
@@ -207,14 +207,14 @@ async def test_answers_that_come_bit_by_bit(two):
     head = (
         b"HTTP/1.1 200 OK\r\nContent-Type: application/gzip\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n"
     )
-    for end, whole in ((b"0\r\n\r\n", True), (b"", False)):
+    for end, complete in ((b"0\r\n\r\n", True), (b"", False)):
         standby.core.role._forwarder = forwarder = RequestForwarder(Broken(head + chunks + end))
         host, port = standby.client.listener.address.rsplit(":", 1)
         reader, writer = await asyncio.open_connection(host, int(port))
         writer.write(b"GET /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: h\r\n\r\n")
-        answer = await reader.read()
-        assert b"Content-Type: application/gzip\r\n" in answer
-        assert (answer.partition(b"\r\n\r\n")[2] == chunks + b"0\r\n\r\n") == whole
+        response = await reader.read()
+        assert b"Content-Type: application/gzip\r\n" in response
+        assert (response.partition(b"\r\n\r\n")[2] == chunks + b"0\r\n\r\n") == complete
         assert not forwarder._busy
         writer.close()
 
@@ -229,19 +229,19 @@ async def test_nobody_leads():
 
 
 async def test_a_request_does_not_wait_for_the_former_active_node(two, monkeypatch):
-    """If that is paused or cut off, its connections neither open nor end."""
+    """If the former active node is paused or partitioned, connections to it neither complete nor fail."""
     _, standby = two.nodes
-    asked = asyncio.Event()
+    connecting = asyncio.Event()
 
     async def connect(protocol):
-        if asked.is_set():
+        if connecting.is_set():
             raise NotLeader(standby.engine.server)
-        asked.set()
+        connecting.set()
         await asyncio.Event().wait()
 
     monkeypatch.setattr("caveau.server.cluster.request_forwarder._CONNECT_SECONDS", 3600.0)
     monkeypatch.setattr(standby.link, "connect_to_leader", connect)
-    asking = asyncio.create_task(standby.ask("POST", "kv-v2/data/a", {"data": {}}))
-    await asked.wait()
+    request = asyncio.create_task(standby.ask("POST", "kv-v2/data/a", {"data": {}}))
+    await connecting.wait()
     two.lead(1)
-    assert (await asking).status == 200
+    assert (await request).status == 200

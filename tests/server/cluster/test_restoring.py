@@ -1,4 +1,4 @@
-"""A snapshot that the leader restores is on all nodes."""
+"""A snapshot restored on the leader is replicated to all nodes."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from .members import cluster, until
 async def test_the_others_follow(tmp_path: Path) -> None:
     async with cluster(tmp_path, "a", "b", "c") as (nodes, _):
         leader = next(node for node in nodes if node.leads)
-        large = {f"large/{number}": bytes(1 << 20) for number in range(3)}  # a part each
+        large = {f"large/{number}": bytes(1 << 20) for number in range(3)}  # one chunk each
         await leader.store.commit({"k": b"before", **large})
         await leader.store.snapshot(str(tmp_path / "state"))
         await leader.store.commit({"k": b"after", "large/0": None, "new": b"1"})
         async with leader.store.restoring(str(tmp_path / "state")) as switch:
             await leader.store.commit({"meanwhile": b"1"})
             index = await switch()
-            # The leader may be sealed now, and cannot tell them any more.
+            # The leader may be sealed from here on, so the followers must already know of the commit.
             assert all(node.cluster.engine.status.commit_index >= index for node in nodes)
         for node in nodes:
             await until(lambda node=node: node.cluster.engine.status.last_applied >= index)  # type: ignore[misc]

@@ -1,4 +1,4 @@
-"""The certificate authority is replaced while the cluster serves, and while nodes are away."""
+"""Rotation of the cluster CA while the cluster is serving, and while nodes are down."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ def fingerprints(*nodes: Member) -> set[str]:
 
 
 async def connect_anew(*nodes: Member) -> None:
-    """Every connection of the log is made again, with what the nodes show and believe now."""
+    """Force all Raft connections to reconnect with the nodes' current certificates and trusted CAs."""
     old = {link for node in nodes for links in node.store.transport._connections.values() for link in links}
     for node in nodes:
         for links in list(node.store.transport._connections.values()):
             for link in links:
                 link.close()
 
-    def again() -> bool:
-        found = [links for node in nodes for links in node.store.transport._connections.values()]
-        return sum(map(len, found)) >= len(nodes) * (len(nodes) - 1) and not any(
-            link in old for links in found for link in links
+    def has_reconnected() -> bool:
+        connections = [links for node in nodes for links in node.store.transport._connections.values()]
+        return sum(map(len, connections)) >= len(nodes) * (len(nodes) - 1) and not any(
+            link in old for links in connections for link in links
         )
 
-    await until(again)
+    await until(has_reconnected)
 
 
 async def outlive(leader: Member, *nodes: Member) -> None:
-    """The authority before is no longer believed anywhere."""
+    """Advance the leader's clock until no node trusts the previous CA."""
     async with asyncio.timeout(120):
         while leader.cluster.rotation.authority.follows:
             await until(lambda: all(peer.connected for peer in leader.cluster.engine.status.peers))
@@ -65,21 +65,21 @@ async def test_all_nodes_go_over_to_another_authority_and_connections_stay(tmp_p
         await a.cluster.rotation.rotate()
         with pytest.raises(InvalidRequest, match="is still trusted"):
             await a.cluster.rotation.rotate()
-        await connect_anew(a, b, c)  # also those that have not heard of it yet
+        await connect_anew(a, b, c)  # including nodes that do not know the new CA yet
         await a.cluster.write({"some/key": b"1"})
         await until(lambda: fingerprints(a, b, c).isdisjoint(old) and len(fingerprints(a, b, c)) == 1)
         await connect_anew(a, b, c)
         assert b.cluster.tls.credentials is not before
-        told = a.cluster.rotation.describe()
-        assert (told["overlap"], {told["previous_fingerprint"]}) == (True, old)
+        description = a.cluster.rotation.describe()
+        assert (description["overlap"], {description["previous_fingerprint"]}) == (True, old)
         await a.cluster.tend()
-        assert a.cluster.rotation.authority.follows  # its time has not come
+        assert a.cluster.rotation.authority.follows  # The overlap period is not over yet.
 
         a.clock.advance(3601)
-        links = {link for found in a.store.transport._connections.values() for link in found}
+        links = {link for connections in a.store.transport._connections.values() for link in connections}
         await outlive(a, b, c)
-        # One more may have come: two nodes can dial each other at the same moment.
-        assert links <= {link for found in a.store.transport._connections.values() for link in found}
+        # There may be one more, because two nodes can dial each other simultaneously.
+        assert links <= {link for connections in a.store.transport._connections.values() for link in connections}
         stale = TlsContexts((HELLO,))
         await stale.use(replace(before, authority=a.cluster.rotation.authority.pem))
         host, port = a.cluster.address.rsplit(":", 1)
@@ -99,7 +99,7 @@ async def test_all_nodes_go_over_to_another_authority_and_connections_stay(tmp_p
         await connect_anew(a, b, c)
         await a.cluster.write({"some/key": b"2"})
         await until(lambda: all(peer.connected for peer in a.cluster.engine.status.peers))
-        await a.cluster.rotation.rotate()  # and again
+        await a.cluster.rotation.rotate()  # A second rotation works too.
         await connect_anew(a, b, c)
 
 
@@ -141,27 +141,27 @@ async def test_it_is_replaced_by_itself_after_the_period(tmp_path):
         a.clock.advance(5 * 3600 + 1)
         await a.cluster.tend()
         assert fingerprints(a) != old
-        kept = rotation.authority
-        assert Authority.load(kept.dump()).describe() == kept.describe()  # with the one before
+        authority = rotation.authority
+        assert Authority.load(authority.dump()).describe() == authority.describe()  # including the previous CA
         rotation._period = 0.0
         await a.cluster.tend()
-        assert rotation.authority is kept
+        assert rotation.authority is authority
 
 
 async def test_one_from_when_the_clock_was_ahead_is_replaced(tmp_path):
-    """No node would accept it until the time at which it was created."""
+    """Otherwise no node would accept the CA until its future start time."""
     async with members(tmp_path, "a", "b") as (a, b):
-        right = a.clock.now
+        correct_time = a.clock.now
         a.clock.now = time.time() + 3 * 86400
         key = await a.initialize()
-        a.clock.now = right
+        a.clock.now = correct_time
         await a.cluster.tend()
         await b.join(a, key)
 
 
 @pytest.mark.slow
 async def test_nodes_without_one_find_each_other(tmp_path):
-    """A restored snapshot of a server with another kind of store has none, and no node can write before they have."""
+    """A snapshot from another storage backend has no cluster CA, and no node can write until they connect."""
     async with cluster(tmp_path, "a", "b", "c", patience=3) as ((a, b, c), key):  # another leader is elected
         await a.cluster.write({AUTHORITY: None, "some/key": b"1"})
         await until(

@@ -1,4 +1,4 @@
-"""Some rounds of ``rounds.py``, other ones every day."""
+"""A few rounds of ``rounds.py``, with a different seed every day."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ TODAY = int(time.time() / 86400)
 
 @pytest.fixture(autouse=True)
 def _loop_never_blocks() -> None:
-    """The servers are other processes: this loop may, while it starts one or writes a file."""
+    """Allow blocking calls. The servers are separate processes, and this loop only starts them and writes files."""
 
 
 @pytest.mark.slow
@@ -24,21 +24,21 @@ def _loop_never_blocks() -> None:
 async def test_what_clients_see_can_have_happened_whatever_happens_to_the_servers(tmp_path: Path) -> None:
     async with servers(tmp_path, TODAY) as rounds:
         for count, kinds in ((2, ["all killed"]), (ROUNDS - 2, rounds.kinds)):
-            async for made in rounds.run(count, kinds):
-                assert not made.wrong, made.kind
-                assert made.writes
+            async for round_ in rounds.run(count, kinds):
+                assert not round_.wrong, round_.kind
+                assert round_.writes
         assert not await rounds.look_again()
     print(figures(rounds.done))
 
 
 def test_the_time_without_a_write() -> None:
-    made = Round("all killed", began=10.0, ended=13.0, able=14.0)
+    round_ = Round("all killed", began=10.0, ended=13.0, able=14.0)
     for ended in (9.0, 9.5, 10.5, 16.0, 16.5, 29.0):
-        made.add("k", Operation(Kind.WRITE, ended - 0.1, ended, "v", 1))
-    made.add("k", Operation(Kind.WRITE, 12.0, value="v"))
-    made.add("k", Operation(Kind.REFUSED, 12.0, 12.1))
-    assert (made.outage, made.restarted, made.resumed) == (12.5, 3.0, 2.0)
-    lines = figures([made, Round(KINDS[0])]).splitlines()
+        round_.add("k", Operation(Kind.WRITE, ended - 0.1, ended, "v", 1))
+    round_.add("k", Operation(Kind.WRITE, 12.0, value="v"))
+    round_.add("k", Operation(Kind.REFUSED, 12.0, 12.1))
+    assert (round_.outage, round_.restarted, round_.resumed) == (12.5, 3.0, 2.0)
+    lines = figures([round_, Round(KINDS[0])]).splitlines()
     assert lines[0].startswith("2 rounds: 0 requests, 6 writes acknowledged, 1 of unknown outcome")
     assert [line.split()[-2:] for line in lines[2:]] == [
         ["12.50", "12.50"],

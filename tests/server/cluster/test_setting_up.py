@@ -1,4 +1,4 @@
-"""What happens to a cluster while one of its nodes is being set up is not lost on that node."""
+"""A node does not miss cluster events that occur while it is unsealing or becoming active."""
 
 from __future__ import annotations
 
@@ -18,31 +18,34 @@ from caveau.tests.server.cluster.fake import Node, cluster
 from caveau.tests.storage.raft.cluster import until
 
 LOADED = ["namespaces/root/sys/token/salt", "namespaces/root/core/mounts/", "core/quotas-config"]
-"""Read one after the other when a node is opened."""
+"""Keys that a node reads in this order while it unseals."""
 
 
-def when_read(node: Node, where: str, act: Callable[[], Awaitable[object] | None]) -> list[str]:
-    """Do something once, when the node has just read or listed ``where``. The list has what that was, then."""
+def when_read(node: Node, where: str, action: Callable[[], Awaitable[object] | None]) -> list[str]:
+    """Call ``action`` once, just after the node reads or lists a key that starts with ``where``.
+
+    Returns a list that receives the key that triggered the call.
+    """
     store, done = node.core.physical, list[str]()
     get, list_ = store.get, store.list
 
-    async def look(key: str) -> None:
+    async def trigger(key: str) -> None:
         if key.startswith(where) and not done:
             done.append(key)
-            if (work := act()) is not None:
+            if (work := action()) is not None:
                 await work
 
-    async def getting(key):
+    async def hooked_get(key):
         value = await get(key)
-        await look(key)
+        await trigger(key)
         return value
 
-    async def listing(prefix, after="", limit=0):
+    async def hooked_list(prefix, after="", limit=0):
         names = await list_(prefix, after, limit)
-        await look(prefix)
+        await trigger(prefix)
         return names
 
-    store.get, store.list = getting, listing
+    store.get, store.list = hooked_get, hooked_list
     return done
 
 
@@ -76,7 +79,7 @@ async def test_leader_that_is_deposed_while_it_is_unsealed_opens_all_the_same(tw
     done = when_read(node, where, depose)
     await node.unseal()
     assert done
-    assert [await writes(each) for each in (node, other)] == [200, 200]
+    assert [await writes(member) for member in (node, other)] == [200, 200]
     assert node.core.namespaces.active == (next_one == 1)
 
 
@@ -110,7 +113,7 @@ async def test_encryption_key_rotated_just_before_a_node_becomes_active(two):
     standby.engine.awake = False
     await active.call("update", "sys/rotate")
     assert await writes(active) == 200
-    two.lead(1)  # which hears of the rotation now
+    two.lead(1)  # The new leader learns of the rotation only now.
     await two.settled()
     assert (await standby.ask("GET", "kv-v2/data/a")).status == 200
     assert await writes(standby) == 200
@@ -159,13 +162,13 @@ async def test_request_passed_on_while_another_node_becomes_active():
         old, new, standby = three.nodes
         connect = standby.link.connect_to_leader
 
-        async def connecting(protocol):
-            made = await connect(protocol)
+        async def connect_during_failover(protocol):
+            connection = await connect(protocol)
             if old.engine.is_leader:
                 three.lead(1)
-            return made
+            return connection
 
-        standby.link.connect_to_leader = connecting
+        standby.link.connect_to_leader = connect_during_failover
         assert [await writes(standby) for _ in range(2)] == [200, 200]
         assert not new.link.connections
 
@@ -177,11 +180,11 @@ async def test_certificate_authority_replaced_while_it_is_read():
     stored = {AUTHORITY: old}
 
     async def read(key: str) -> bytes:
-        found = stored[key]
+        authority = stored[key]
         if stored[key] is old:
             stored[key] = new
             rotation.changed = True
-        return found.dump()
+        return authority.dump()
 
     engine = SimpleNamespace(status=SimpleNamespace(last_index=1))
     rotation = Rotation(SimpleNamespace(read=read, engine=engine), None, 0)
@@ -191,31 +194,31 @@ async def test_certificate_authority_replaced_while_it_is_read():
 
 
 async def test_node_that_joins_opens_once_all_it_needs_has_arrived(monkeypatch):
-    """The keyring arrives while it is looked for, and the rest after the first attempt to open."""
+    """The keyring arrives during the lookup, and the rest of the data after the first unseal attempt."""
     monkeypatch.setattr(joining, "_AGAIN", 0.0)
     moved, stored, attempts = asyncio.Event(), dict[str, bytes](), []
 
     async def get(key: str) -> bytes | None:
-        found = stored.get(key)
+        value = stored.get(key)
         stored[key] = b"keyring"
         moved.set()
-        return found
+        return value
 
-    async def opening(seal: object) -> None:
+    async def unseal(seal: object) -> None:
         attempts.append(seal)
         if len(attempts) == 1:
             raise Unavailable("the data of the cluster is not here yet")
 
     seal = SimpleNamespace(invitation=None)
     node = Joining(SimpleNamespace(moved=moved, store=SimpleNamespace(get=get)), seal)
-    node.then(opening)
+    node.then(unseal)
     await until(lambda: len(attempts) == 2)
     await node.close()
 
 
 @pytest.mark.parametrize("where", ["", *LOADED])
 async def test_leader_that_is_deposed_while_it_restores_a_snapshot_follows(two, where):
-    """Before it has put back what the cluster knows of its nodes, or after."""
+    """Leadership is lost either before or after the node writes back the cluster's node records."""
     node, other = two.nodes
     entry = "core/raft/node/a"
     await node.engine.propose({entry: node.core.seal.barrier.encrypt(entry, b"{}")})
@@ -236,4 +239,4 @@ async def test_leader_that_is_deposed_while_it_restores_a_snapshot_follows(two, 
     async with node.core.seal.lock:
         await node.core.snapshots._replace(switch)
     assert other.core.role.leads
-    assert [await writes(each) for each in (node, other)] == [200, 200]
+    assert [await writes(member) for member in (node, other)] == [200, 200]

@@ -1,4 +1,4 @@
-"""What a ``storage "raft"`` block means, and what is wrong with it."""
+"""Parsing and validation of the ``storage "raft"`` block."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ def test_mistakes_are_named(options, problem):
 
 
 def test_unknown_settings_are_ignored_with_a_warning(caplog):
-    given = {"path": "/d", "pth": "x", "retry_join": '[{"leader_api_addr": "a", "color": "b"}]'}
-    assert Settings.of(given).retry_join == (JoinTarget(leader_api_addr="a"),)
+    options = {"path": "/d", "pth": "x", "retry_join": '[{"leader_api_addr": "a", "color": "b"}]'}
+    assert Settings.of(options).retry_join == (JoinTarget(leader_api_addr="a"),)
     assert caplog.messages == [
         'storage "raft" has no setting pth, which is ignored',
         "retry_join has no setting color, which is ignored",
@@ -81,9 +81,9 @@ def test_a_token_file_from_windows(tmp_path, encoding):
 
 def test_a_node_without_an_id_makes_one_and_keeps_it(tmp_path):
     settings = Settings.of({"path": str(tmp_path / "data")})
-    made = settings.node()
-    assert len(made) == 36
-    assert settings.node() == made
+    node_id = settings.node()
+    assert len(node_id) == 36
+    assert settings.node() == node_id
     named = Settings.of({"path": str(tmp_path), "node_id": "x"})
     assert named.node() == "x"
     assert (tmp_path / "node-id").read_text() == "x\n"  # where `operator raft recover` looks

@@ -1,4 +1,4 @@
-"""A node that follows answers reads, passes on the rest, and takes up what the active node wrote."""
+"""A standby serves reads, forwards all other requests, and applies what the active node wrote."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ async def written(node, value: str, path: str = "kv-v2/data/a"):
 
 
 async def value(node, path: str = "kv-v2/data/a", **headers) -> str:
-    answer = await node.ask("GET", path, **headers)
-    assert answer.status == 200, answer.body
-    return answer.json["data"]["data"]["v"]
+    response = await node.ask("GET", path, **headers)
+    assert response.status == 200, response.body
+    return response.json["data"]["data"]["v"]
 
 
 async def test_read_is_answered_where_it_is_asked(two):
@@ -44,23 +44,23 @@ async def test_read_sees_what_was_acknowledged_before(two):
 
 async def test_write_reaches_the_active_node(two):
     active, standby = two.nodes
-    answer = await written(standby, "1")
-    assert answer.status == 200
-    assert answer.json["data"]["version"] == 1
+    response = await written(standby, "1")
+    assert response.status == 200
+    assert response.json["data"]["version"] == 1
     assert await value(active) == "1"
     assert await value(standby) == "1"
     assert standby.link.connections == 1
     await written(standby, "2")
-    assert standby.link.connections == 1  # kept
+    assert standby.link.connections == 1  # The connection is reused.
 
 
 async def test_a_write_waits_while_one_node_after_the_other_hands_over(two, monkeypatch):
     standby = two.nodes[1]
-    connect, refusals = standby.link.connect_to_leader, [NotLeader(None)] * 3
+    connect, errors = standby.link.connect_to_leader, [NotLeader(None)] * 3
 
     async def connect_later(protocol):
-        if refusals:
-            raise refusals.pop()
+        if errors:
+            raise errors.pop()
         return await connect(protocol)
 
     monkeypatch.setattr(standby.link, "connect_to_leader", connect_later)
@@ -69,39 +69,41 @@ async def test_a_write_waits_while_one_node_after_the_other_hands_over(two, monk
 
 
 @pytest.mark.parametrize(
-    ("what", "leaders"), [("step-down", []), ("storage/raft/remove-peer", ["b"]), ("storage/raft/demote", ["b"])]
+    ("endpoint", "leaders"), [("step-down", []), ("storage/raft/remove-peer", ["b"]), ("storage/raft/demote", ["b"])]
 )
-async def test_whoever_writes_does_not_notice_that_another_node_is_made_active(two, monkeypatch, what, leaders):
+async def test_whoever_writes_does_not_notice_that_another_node_is_made_active(two, monkeypatch, endpoint, leaders):
     monkeypatch.setattr("caveau.server.cluster.leadership._FINISH_SECONDS", 3600.0)
     monkeypatch.setattr("caveau.server.cluster.request_forwarder._LAST_SECONDS", 3600.0)
     active, standby = two.nodes
-    propose, proposed, go_on = active.engine.propose, asyncio.Event(), asyncio.Event()
+    propose, proposed, resume = active.engine.propose, asyncio.Event(), asyncio.Event()
 
-    async def later(batch):
+    async def delayed_propose(batch):
         proposed.set()
-        await go_on.wait()
+        await resume.wait()
         return await propose(batch)
 
-    monkeypatch.setattr(active.engine, "propose", lambda batch: asyncio.ensure_future(later(batch)))
-    found = []  # the leaders that were told to remove or demote "a"
+    monkeypatch.setattr(active.engine, "propose", lambda batch: asyncio.ensure_future(delayed_propose(batch)))
+    handled_by = []  # the leaders that were requested to remove or demote "a"
 
     async def change(node):
         assert node == "a"
-        found.append(two.log.leader.server.id)
+        handled_by.append(two.log.leader.server.id)
 
     for node in two.nodes:
         monkeypatch.setattr(node.core, "raft", SimpleNamespace(engine=node.engine, remove=change, demote=change))
     async with serving(standby) as first, serving(standby) as second, asyncio.TaskGroup() as tasks:
         writes = [tasks.create_task(first.ask("POST", "/v1/kv-v2/data/a", {"data": {}}))]
         await proposed.wait()
-        stepping_down = tasks.create_task(second.ask("PUT", f"/v1/sys/{what}", {"server_id": "a"} if leaders else None))
+        stepping_down = tasks.create_task(
+            second.ask("PUT", f"/v1/sys/{endpoint}", {"server_id": "a"} if leaders else None)
+        )
         await until(lambda: active.core.role._handover is not None)
         writes += [tasks.create_task(written(node, "1", "kv-v2/data/b")) for node in two.nodes]
-        go_on.set()
+        resume.set()
     assert stepping_down.result().status == 204
     assert two.log.leader is standby.engine
     assert [write.result().status for write in writes] == [200, 200, 200]
-    assert found == leaders
+    assert handled_by == leaders
 
 
 async def test_a_write_does_not_wait_for_a_silent_leader_once_there_is_another(monkeypatch):
@@ -127,7 +129,7 @@ async def test_a_node_that_has_handed_over_passes_on_what_still_comes(monkeypatc
         a, b, c = three.nodes
         assert (await a.ask("PUT", "sys/step-down")).status == 204
         assert three.log.leader is b.engine
-        c.link._ports = {**c.link._ports, "b": c.link._ports["a"]}  # it has not noticed
+        c.link._ports = {**c.link._ports, "b": c.link._ports["a"]}  # Node c still takes a for the leader.
         assert (await c.ask("POST", "kv-v2/data/a", {"data": {}})).status == 200
 
 
@@ -144,9 +146,9 @@ async def test_errors_headers_and_empty_answers_come_back_as_they_are(two):
     ):
         ours, theirs = await standby.ask(verb, path, body), await active.ask(verb, path, body)
         assert ours.status == theirs.status, path
-        left = {"date", "x-vault-index", "content-length"}
-        assert {k: v for k, v in ours.headers.items() if k not in left} == {
-            k: v for k, v in theirs.headers.items() if k not in left
+        ignored = {"date", "x-vault-index", "content-length"}
+        assert {k: v for k, v in ours.headers.items() if k not in ignored} == {
+            k: v for k, v in theirs.headers.items() if k not in ignored
         }
         if theirs.status >= 400:
             assert ours.body == theirs.body
@@ -158,8 +160,8 @@ async def test_login_and_limited_tokens(two):
     await active.ask("POST", "auth/userpass/users/u", {"password": "p", "token_policies": ["p"]})
     await active.ask("PUT", "sys/policies/acl/p", {"policy": 'path "kv-v2/data/*" { capabilities = ["read"] }'})
     await written(active, "1")
-    answer = await standby.ask("POST", "auth/userpass/login/u", {"password": "p"}, "")
-    token = answer.json["auth"]["client_token"]
+    response = await standby.ask("POST", "auth/userpass/login/u", {"password": "p"}, "")
+    token = response.json["auth"]["client_token"]
     assert (await standby.ask("GET", "kv-v2/data/a", token=token)).status == 200
     once = (await standby.ask("POST", "auth/token/create", {"num_uses": 1})).json["auth"]["client_token"]
     assert (await standby.ask("GET", "kv-v2/data/a", token=once)).status == 200
@@ -190,7 +192,7 @@ async def test_a_client_of_a_standby_is_counted_once(two):
     token = await active.token(["default"])
     for _ in range(3):
         assert (await standby.ask("GET", "cubbyhole/none", token=token)).status == 404
-    assert standby.link.connections == 1  # to have the client counted
+    assert standby.link.connections == 1  # The active node counts the client.
     counted = (await standby.ask("GET", "sys/internal/counters/activity/monthly")).json["data"]
     assert counted["clients"] == 1
 
@@ -200,8 +202,8 @@ async def test_a_large_body_is_only_received_where_the_token_may_write(two):
     large = {"data": {"v": "x" * 100_000}}
     await active.policy("p", 'path "kv-v2/data/a" { capabilities = ["create", "update"] }')
     token, twice = await active.token(["p"]), await active.token(["p"], num_uses=2)
-    refused = await standby.ask("POST", "kv-v2/data/b", large, token)
-    assert (refused.status, refused.errors[0]) == (403, "1 error occurred:\n\t* permission denied\n\n")
+    denied = await standby.ask("POST", "kv-v2/data/b", large, token)
+    assert (denied.status, denied.errors[0]) == (403, "1 error occurred:\n\t* permission denied\n\n")
     assert standby.link.connections == 0
     assert (await standby.ask("POST", "kv-v2/data/a", large, token)).status == 200
     await active.policy("p", 'path "kv-v2/data/b" { capabilities = ["create", "update"] }')
@@ -214,8 +216,8 @@ async def test_a_large_body_is_only_received_where_the_token_may_write(two):
 async def test_wrapped_answers(two):
     active, standby = two.nodes
     await written(active, "1")
-    answer = await standby.ask("GET", "kv-v2/data/a", x_vault_wrap_ttl="60")
-    wrapping = answer.json["wrap_info"]["token"]
+    response = await standby.ask("GET", "kv-v2/data/a", x_vault_wrap_ttl="60")
+    wrapping = response.json["wrap_info"]["token"]
     assert (await standby.ask("POST", "sys/wrapping/lookup", {"token": wrapping})).status == 200
     assert (await standby.ask("POST", "sys/wrapping/unwrap", token=wrapping)).json["data"]["data"] == {"v": "1"}
     assert (await active.ask("POST", "sys/wrapping/unwrap", token=wrapping)).status == 400
@@ -241,8 +243,8 @@ async def test_entities_follow(two):
     await active.policy("p", 'path "kv-v2/data/*" { capabilities = ["read"] }')
     await active.ask("POST", "sys/auth/userpass", {"type": "userpass"})
     await active.ask("POST", "auth/userpass/users/u", {"password": "p"})
-    answer = await standby.ask("POST", "auth/userpass/login/u", {"password": "p"}, "")
-    token, entity = answer.json["auth"]["client_token"], answer.json["auth"]["entity_id"]
+    response = await standby.ask("POST", "auth/userpass/login/u", {"password": "p"}, "")
+    token, entity = response.json["auth"]["client_token"], response.json["auth"]["entity_id"]
     assert (await standby.ask("GET", "kv-v2/data/a", token=token)).status == 403
     await active.ask("POST", f"identity/entity/id/{entity}", {"policies": ["p"]})
     assert (await standby.ask("GET", "kv-v2/data/a", token=token)).status == 200
@@ -295,8 +297,8 @@ async def test_settings_follow(two):
     await active.ask("POST", "sys/config/cors", {"allowed_origins": "https://a.test"})
     await active.ask("POST", "sys/quotas/rate-limit/q", {"rate": 2, "path": "kv-v2"})
     assert (await standby.ask("GET", "sys/config/cors")).json["data"]["allowed_origins"] == ["https://a.test"]
-    answer = await standby.ask("GET", "kv-v2/data/a", origin="https://a.test")
-    assert answer.headers["access-control-allow-origin"] == "https://a.test"
+    response = await standby.ask("GET", "kv-v2/data/a", origin="https://a.test")
+    assert response.headers["access-control-allow-origin"] == "https://a.test"
     assert [(await standby.ask("GET", "kv-v2/data/a")).status for _ in range(2)] == [404, 429]
     assert standby.core.cluster == active.core.cluster
 
@@ -325,23 +327,23 @@ async def test_a_rate_is_counted_on_while_other_settings_change(two):
 
 async def test_settings_count_at_once_for_pages_of_other_origins(two):
     active, standby = two.nodes
-    page = {"origin": "https://a.test", "access_control_request_method": "GET"}
+    cors_headers = {"origin": "https://a.test", "access_control_request_method": "GET"}
 
-    async def told(path: str, body: object, verb: str, asked: str, **headers: str):
-        """What the standby answers to whoever asks right after a setting is stored; it hears of it later."""
+    async def request_after_change(path: str, body: object, verb: str, request_path: str, **headers: str):
+        """Change a setting, then send a request to the standby before it has applied the change."""
         standby.engine.awake = False
         assert (await active.ask("POST" if body else "DELETE", path, body)).status in (200, 204)
         asyncio.get_running_loop().call_later(0.02, standby.engine.catch_up)
-        return await standby.client.ask(verb, asked, token="", **headers)
+        return await standby.client.ask(verb, request_path, token="", **headers)
 
     allowed = "access-control-allow-origin"
     for origins in ({"allowed_origins": "https://a.test"}, None):
-        answer = await told("sys/config/cors", origins, "OPTIONS", "/v1/kv-v2/data/a", **page)
-        assert (allowed in answer.headers) == (origins is not None)
-    header = await told("sys/config/ui/headers/X-Own", {"values": ["a"]}, "GET", "/ui/none")
+        response = await request_after_change("sys/config/cors", origins, "OPTIONS", "/v1/kv-v2/data/a", **cors_headers)
+        assert (allowed in response.headers) == (origins is not None)
+    header = await request_after_change("sys/config/ui/headers/X-Own", {"values": ["a"]}, "GET", "/ui/none")
     assert (header.status, header.headers["x-own"]) == (404, "a")
     two.lead(None)
-    assert allowed not in (await standby.client.ask("OPTIONS", "/v1/sys/health", **page)).headers
+    assert allowed not in (await standby.client.ask("OPTIONS", "/v1/sys/health", **cors_headers)).headers
 
 
 async def test_keyring_follows(two):
@@ -372,9 +374,9 @@ async def test_without_an_active_node(two):
     two.lead(None)
     for node in two.nodes:
         for verb, body in (("GET", None), ("POST", {"data": {}})):
-            answer = await node.ask(verb, "kv-v2/data/a", body)
-            assert answer.status == 503
-            assert "active node" in answer.errors[0]
+            response = await node.ask(verb, "kv-v2/data/a", body)
+            assert response.status == 503
+            assert "active node" in response.errors[0]
         assert (await node.ask("GET", "sys/health")).status == 473
     assert await value(standby, x_vault_index=written_index) == "1"
 
@@ -391,8 +393,8 @@ async def test_between_two_leaders_requests_wait(two, monkeypatch, next_one):
         return await read_index()
 
     monkeypatch.setattr(standby.engine, "read_index", elected)
-    answer = await standby.ask("POST", "kv-v2/data/a", {"data": {"v": "2"}})
-    assert (answer.status, answer.json["data"]["version"]) == (200, 2)
+    response = await standby.ask("POST", "kv-v2/data/a", {"data": {"v": "2"}})
+    assert (response.status, response.json["data"]["version"]) == (200, 2)
     two.lead(None)
     assert await value(standby) == "2"
 
@@ -428,9 +430,9 @@ async def test_write_whose_outcome_is_unknown(two):
     active, _standby = two.nodes
     await written(active, "1")
     active.engine.unknown = True
-    answer = await written(active, "2")
-    assert answer.status == 503
-    assert "not known" in answer.errors[0]
+    response = await written(active, "2")
+    assert response.status == 503
+    assert "not known" in response.errors[0]
     two.lead(1)
     await two.settled()
     assert [await value(node) for node in two.nodes] == ["2", "2"]
@@ -441,7 +443,7 @@ async def test_who_led_before_writes_nothing_with_what_it_remembers(two):
     await written(active, "1")
     store = active.core.namespaces.store
     two.lead(1)
-    two.lead(0)  # again, and others may have written between
+    two.lead(0)  # Leader again, but other nodes may have written in between.
 
     async def write(txn):
         txn.put("core/any", b"")
@@ -459,12 +461,12 @@ async def test_index(two):
     assert index == (active.core.cluster["cluster_id"], len(two.log.entries))
     standby.engine.awake = False
     header = (await written(active, "2")).headers["x-vault-index"]
-    asked = standby.engine.asked
+    requests_before = standby.engine.asked
     assert await value(standby, x_vault_index=header, x_vault_inconsistent="forward-active-node") == "2"
     assert (await standby.ask("GET", "kv-v2/data/a", x_vault_index=header)).status == 412
     asyncio.get_running_loop().call_later(0.05, standby.engine.catch_up)
     assert await value(standby, x_vault_index=header) == "2"
-    assert standby.engine.asked == asked
+    assert standby.engine.asked == requests_before
     theirs = base64.b64encode(b'{"cluster": "", "value": 1}').decode()
     assert await value(standby, x_vault_index=theirs) == "2"
     assert (await standby.ask("GET", "kv-v2/data/a", x_vault_index="bm8=")).status == 400
@@ -484,20 +486,20 @@ async def test_asked_for_the_active_node(two):
     await written(standby, "1")
     assert await value(standby, x_vault_forward="active-node") == "1"
     assert standby.engine.asked == 0
-    answer = await standby.ask("POST", "kv-v2/data/a", {"data": {}}, x_vault_no_request_forwarding="true")
-    assert (answer.status, answer.headers["location"]) == (307, "http://a:8200/v1/kv-v2/data/a")
+    response = await standby.ask("POST", "kv-v2/data/a", {"data": {}}, x_vault_no_request_forwarding="true")
+    assert (response.status, response.headers["location"]) == (307, "http://a:8200/v1/kv-v2/data/a")
 
 
 async def test_health(two):
     active, standby = two.nodes
-    answer = await standby.ask("GET", "sys/health")
-    assert answer.status == 473
-    assert answer.json["standby"]
-    assert answer.json["performance_standby"]
+    response = await standby.ask("GET", "sys/health")
+    assert response.status == 473
+    assert response.json["standby"]
+    assert response.json["performance_standby"]
     assert (await standby.ask("GET", "sys/health?perfstandbyok=true")).status == 200
     assert (await standby.ask("GET", "sys/health?performancestandbycode=299")).status == 299
     assert (await active.ask("GET", "sys/health")).status == 200
-    for node in two.nodes:  # also for clients that ask to wrap all answers
+    for node in two.nodes:  # even if the client requests response wrapping
         assert (await node.ask("GET", "sys/seal-status", x_vault_wrap_ttl="60")).json["sealed"] is False
 
 
@@ -533,7 +535,7 @@ async def test_a_node_alone_asks_nobody():
 
 @pytest.mark.parametrize("knows", [True, False])
 async def test_a_leader_of_several_reads_what_is_current(two, monkeypatch, knows):
-    """``knows``: without asking the others."""
+    """``knows`` is whether the leader can read locally, without confirming its leadership with the other nodes."""
     monkeypatch.setattr(Engine, "can_read_locally", knows)
     active, _ = two.nodes
     await written(active, "1")
@@ -559,12 +561,12 @@ async def test_what_descends_from_tokens_that_end_is_refused_on_standbys_too(two
 async def test_a_read_that_writes_tells_its_index_and_one_that_does_not_has_none(two):
     active, standby = two.nodes
     await written(active, "1")
-    made = await active.ask("POST", "auth/token/create", {"num_uses": 5, "policies": ["root"]})
+    created = await active.ask("POST", "auth/token/create", {"num_uses": 5, "policies": ["root"]})
     for node in (active, standby):
-        limited = await node.ask("GET", "kv-v2/data/a", token=made.json["auth"]["client_token"])
+        limited = await node.ask("GET", "kv-v2/data/a", token=created.json["auth"]["client_token"])
         assert limited.status == 200
         index = Index.parse(limited.headers["x-vault-index"])
-        assert index.value == len(two.log.entries)  # with which its use was counted
+        assert index.value == len(two.log.entries)  # the commit that counted the token use
         plain = await node.ask("GET", "kv-v2/data/a")
         assert "x-vault-index" not in plain.headers
     await active.ask("POST", "sys/policies/password/p", {"policy": 'length = 8\nrule "charset" { charset = "ab" }'})
@@ -615,9 +617,9 @@ async def test_an_older_standby_asks_the_active_node_about_a_single_record(two):
     await active.ask("POST", "kv-v2/config", {"max_versions": 5})
     mount = active.tenant.router.get("kv-v2/")
     await changed_by_a_newer_node(active, f"{mount.prefix}config", colour="red")
-    answer = await standby.ask("GET", "kv-v2/config")
-    assert (answer.status, standby.link.connections) == (503, 1)  # the active node is not newer here
-    assert "does not know (colour): upgrade this server" in answer.errors[0]
+    response = await standby.ask("GET", "kv-v2/config")
+    assert (response.status, standby.link.connections) == (503, 1)  # the active node is not newer here
+    assert "does not know (colour): upgrade this server" in response.errors[0]
     assert (await standby.ask("GET", "sys/mounts")).status == 200
 
 

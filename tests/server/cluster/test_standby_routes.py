@@ -1,7 +1,7 @@
-"""Standbys answer as the active node does, whatever has changed there.
+"""Standbys return the same responses as the active node, whatever has changed there.
 
-Every route that a standby answers itself is asked on both nodes: before there is anything, after an object of each kind
-was made, and after these were deleted. The objects are those of ``everything.yaml``, and a few more.
+Every route that a standby serves itself is requested on both nodes: on an empty server, after creating an object of
+each kind, and after deleting those objects. The objects are those in ``everything.yaml``, plus a few more.
 """
 
 from __future__ import annotations
@@ -50,43 +50,46 @@ MORE: Mapping[str, Mapping[str, Any]] = {
     "transit/cache-config": {"size": 20},
     "transit/config/keys": {"disable_upsert": True},
 }
-"""What is changed besides the objects of ``everything.yaml``."""
+"""Writes in addition to the objects of ``everything.yaml``."""
 SENT = {
     "hash_input": "YWJj", "input": "YWJj", "ip": "10.0.0.1", "key_type": "ed25519", "name": "ann",
     "objects": {"a": {"b": 1}}, "operation": "read", "path": "shop/data/db", "paths": ["shop/data/db"],
     "plaintext": "YWJj",
 }  # fmt: skip
-"""Parameters of all requests. Each route takes those that it knows."""
+"""Parameters sent with every request. Each route uses the ones that it declares."""
 CAPTURED = {
     "algorithm": "sha2-256", "issuer_ref": "default", "key_ref": "default", "plaintext": "plaintext",
     "prefix": "auth/token/create", "source": "platform", "tag": "root", "urlalgorithm": "sha2-256", "urlbytes": "8",
 }  # fmt: skip
-"""Parts of paths that are not names of objects."""
+"""Values for path parameters that are not object names."""
 RANDOM = re.compile(r"crl/rotate|datakey|encrypt|generate$|issue/|random|resign|/sign")
-"""Each answer is different, or the active node changes something before it answers."""
+"""Paths whose response differs every time, or where the active node writes before it responds."""
 SAME_FOREVER = re.compile(
     r"sys/(activation-flags|decode-token|experiments|internal/ui/(feature-flags|\w+-messages)|plugins/|raw($|\[)|tools/"
     r"|version-history|well-known|grants/(generated-policies/)?\w+/id/)"
 )
-"""What does not depend on stored data, or shows only its folders. The IDs of entities and groups are not known in
-advance, and their routes have the same handlers as those for names."""
+"""Routes that do not depend on stored data, or that list only its folders. Routes by entity or group ID are included
+because the IDs are not known in advance, and they share their handlers with the routes by name.
+"""
 NO_KEYS = "sys/plugins/runtimes/catalog/"  # as in Vault
-NOT_ASKED = "sys/internal/specs/openapi"  # it takes long, and depends on the mounts alone
+NOT_ASKED = "sys/internal/specs/openapi"  # It is slow, and depends only on the mounts.
 
 
 def paths(route: Route, names: Mapping[str, set[str]]) -> Iterator[str]:
-    """The paths of a route, without and with its optional parts, for all names that it could take."""
+    """Yield the paths of a route, with and without its optional parts, for all names that fit its parameters."""
     for path in route.openapi_paths():
         captured = re.findall(r"\{(\w+)\}", path)
-        for values in itertools.product(*(sorted(names[each]) or [CAPTURED.get(each, "none")] for each in captured)):
+        for values in itertools.product(
+            *(sorted(names[parameter]) or [CAPTURED.get(parameter, "none")] for parameter in captured)
+        ):
             yield re.sub(r"\{\w+\}", "{}", path).format(*values) + ("/" if route.op in ("list", "scan") else "")
 
 
 async def answer(node: Node, op: str, path: str, data: Mapping[str, Any], token: str = "") -> Any:
-    """What a node itself answers; None if only the active node can."""
-    incoming = Incoming("", op, path, token=token or node.root, data=data, remote_address="127.0.0.1")
+    """Return a comparable form of the node's own response, or None if only the active node can handle the request."""
+    request = Incoming("", op, path, token=token or node.root, data=data, remote_address="127.0.0.1")
     try:
-        response = await node.core.handle(incoming)
+        response = await node.core.handle(request)
     except NeedsLeader:
         return None
     except CaveauError as error:
@@ -97,106 +100,114 @@ async def answer(node: Node, op: str, path: str, data: Mapping[str, Any], token:
 
 
 class Asked:
-    """All requests that standbys answer, and the answers of the active node."""
+    """Sends every request that standbys can serve to both nodes, and compares the responses."""
 
     def __init__(self, two: Cluster, names: Mapping[str, Mapping[str, set[str]]]) -> None:
         self._active, self._standby = two.nodes
         self._log, self._names = two.log, names
-        self._requests: dict[tuple[str, str], str] = {}  # the template of its route, by operation and path
+        self._requests: dict[tuple[str, str], str] = {}  # route templates, keyed by operation and path
         self.answers: dict[tuple[str, str], set[Any]] = defaultdict(set)
-        self._last: dict[tuple[str, str], Any] = {}  # the last answers, by operation and path
+        self._last: dict[tuple[str, str], Any] = {}  # the latest responses, keyed by operation and path
 
     async def find(self) -> None:
+        """Collect the requests that any node can serve."""
         namespaces = self._active.core.namespaces
         for mount in self._active.tenant.router:
             for route in mount.engine.routes:
-                for below in paths(route, self._names[mount.point]):
-                    path = mount.point + below
+                for relative_path in paths(route, self._names[mount.point]):
+                    path = mount.point + relative_path
                     try:
-                        found, _ = mount.engine.match(route.op, below)
-                    except UnsupportedPath:  # this name cannot be there
+                        matched, _ = mount.engine.match(route.op, relative_path)
+                    except UnsupportedPath:  # The name is not valid for this route.
                         continue
                     if path != NOT_ASKED and await can_any_node_answer(namespaces, Incoming("", route.op, path)):
-                        self._requests[route.op, path] = mount.point + found.template
+                        self._requests[route.op, path] = mount.point + matched.template
 
     async def compare(self, *, token: str, accessor: str, lease: str, wrapping: str) -> None:
-        """Ask both nodes about everything, also about ``token`` and a wrapping token."""
-        different = {}
+        """Send every request to both nodes and assert that the responses are equal.
+
+        The arguments are used for the endpoints that look up a token, an accessor, a lease or a wrapping token.
+        """
+        differences = {}
         for (op, path), template in self._requests.items():
-            which = {"accessor": accessor} if "accessor" in path else {"token": token}
+            lookup_params = {"accessor": accessor} if "accessor" in path else {"token": token}
             if path.startswith("sys/wrapping/"):
-                which = {"token": wrapping}
-            data = {**SENT, **which, "lease_id": lease}
-            by = token if path.endswith(("-self", "resultant-acl")) else ""
+                lookup_params = {"token": wrapping}
+            data = {**SENT, **lookup_params, "lease_id": lease}
+            client_token = token if path.endswith(("-self", "resultant-acl")) else ""
             while True:
-                written = len(self._log.entries)
-                expected = await answer(self._active, op, path, data, by)
+                log_length = len(self._log.entries)
+                expected = await answer(self._active, op, path, data, client_token)
                 await self._standby.core.role.catch_up()
-                found = await answer(self._standby, op, path, data, by)
-                if found in (expected, None) or written == len(self._log.entries):
-                    break  # otherwise something was still being deleted between the answers
-            if found is not None:
+                actual = await answer(self._standby, op, path, data, client_token)
+                if actual in (expected, None) or log_length == len(self._log.entries):
+                    break  # Otherwise a deletion was in progress between the requests.
+            if actual is not None:
                 self.answers[op, template].add((path, expected))
                 self._last[op, path] = expected
-                if found != expected:
-                    different[op, path] = expected, found
-        assert different == {}
+                if actual != expected:
+                    differences[op, path] = expected, actual
+        assert differences == {}
 
     def not_as(self, document: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
-        """What is not as the OpenAPI document describes it in the last answers to reads and lists, by path."""
-        for (op, path), found in self._last.items():
-            if path.endswith("resultant-acl"):  # here it was asked about a path
+        """Yield each path with the violations of the OpenAPI document in its latest read or list response."""
+        for (op, path), body in self._last.items():
+            if path.endswith("resultant-acl"):  # This test requests it for a specific path.
                 continue
-            if op in ("read", "list") and isinstance(found, bytes) and found.startswith(b"{"):
+            if op in ("read", "list") and isinstance(body, bytes) and body.startswith(b"{"):
                 schema = schema_of(document, op, self._requests[op, path], path)
-                yield path, list(wrong(schema, orjson.loads(found)))
+                yield path, list(wrong(schema, orjson.loads(body)))
 
     def unchanged(self) -> list[tuple[str, str]]:
-        """The routes that have always answered the same."""
-        return [route for route, found in self.answers.items() if len(found) == len({path for path, _ in found})]
+        """Return the routes whose responses never changed."""
+        return [
+            route for route, responses in self.answers.items() if len(responses) == len({path for path, _ in responses})
+        ]
 
 
 @pytest.mark.slow
 async def test_standbys_answer_as_the_active_node(everything: str, tmp_path: Path, caplog: pytest.LogCaptureFixture):
-    described = yaml.safe_load(everything)
-    del described["sys/storage/raft/snapshot-auto/config/daily"]  # this store has no snapshots
-    mounts = {path: fields for path, fields in described.items() if re.match(r"sys/(mounts|auth)/", path)}
+    resources = yaml.safe_load(everything)
+    del resources["sys/storage/raft/snapshot-auto/config/daily"]  # this store has no snapshots
+    mounts = {path: fields for path, fields in resources.items() if re.match(r"sys/(mounts|auth)/", path)}
     async with cluster(raw_storage_endpoint=True, introspection_endpoint=True) as two:
         active = two.nodes[0]
         await Home(active, tmp_path / "mounts").file("mounts.yaml", yaml.safe_dump(mounts)).apply()
         names: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
-        for path in (*described, *MORE, "sys/raw/core", "sys/raw/core/cors"):
-            mount, below = active.tenant.router.match(path)
-            for name, value in mount.engine.match("update", below)[1].items():
+        for path in (*resources, *MORE, "sys/raw/core", "sys/raw/core/cors"):
+            mount, relative_path = active.tenant.router.match(path)
+            for name, value in mount.engine.match("update", relative_path)[1].items():
                 names[mount.point][name].add(value)
-        asked = Asked(two, names)
-        await asked.find()
+        comparison = Asked(two, names)
+        await comparison.find()
 
         token = await active.token(["shop"])
         (lease,) = (await active.call("list", "sys/leases/lookup/auth/token/create")).data["keys"]
-        about = {
+        lookups = {
             "token": token,
             "accessor": (await active.lookup(token))["accessor"],
             "lease": f"auth/token/create/{lease}",
             "wrapping": (await active.call("read", "sys/mounts", wrap_ttl=60)).wrap_info.token,
         }
-        await asked.compare(**about)
+        await comparison.compare(**lookups)
 
-        objects = yaml.safe_dump(described, sort_keys=False)
+        objects = yaml.safe_dump(resources, sort_keys=False)
         await Home(active, tmp_path / "files").file("home.yaml", objects).apply()
         for path, fields in MORE.items():
             await active.call("update", path, dict(fields))
-        await asked.compare(**about)
+        await comparison.compare(**lookups)
         document = orjson.loads(dumps((await active.call("read", "sys/internal/specs/openapi")).data))
-        assert [*filter(itemgetter(1), asked.not_as(document))] == [(NO_KEYS, ["none of ['keys']"])]
+        assert [*filter(itemgetter(1), comparison.not_as(document))] == [(NO_KEYS, ["none of ['keys']"])]
 
-        for path in reversed([*described, *MORE]):
+        for path in reversed([*resources, *MORE]):
             if path not in mounts:
                 await answer(active, "delete", path, {})  # some cannot be deleted
-        await active.call("update", "sys/wrapping/unwrap", {"token": about["wrapping"]})
+        await active.call("update", "sys/wrapping/unwrap", {"token": lookups["wrapping"]})
         await active.call("update", "auth/token/revoke", {"token": token})
-        await asked.compare(**about)
-    of_the_server = [each for each in asked.unchanged() if each[1].startswith("sys/")]
-    assert [each for each in of_the_server if not SAME_FOREVER.match(each[1])] == [], "change what they show, in MORE"
-    assert len(asked.answers) > 300
-    assert [each for each in caplog.records if each.levelno >= logging.ERROR] == []
+        await comparison.compare(**lookups)
+    unchanged_sys_routes = [item for item in comparison.unchanged() if item[1].startswith("sys/")]
+    assert [item for item in unchanged_sys_routes if not SAME_FOREVER.match(item[1])] == [], (
+        "change what they show, in MORE"
+    )
+    assert len(comparison.answers) > 300
+    assert [item for item in caplog.records if item.levelno >= logging.ERROR] == []

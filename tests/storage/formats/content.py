@@ -1,7 +1,7 @@
-"""Something of every kind that a server stores: how it gets there, and how it is found again.
+"""Sample data of every kind that a server stores, with code to write it and to verify it.
 
-A kind is a class with ``put``, for a server on which the kinds before it were put, and ``find``, which fails unless all
-of it is there. What the server chose itself and ``find`` needs is in ``made``.
+Each kind is a class. Its ``put`` writes the data and may rely on the preceding kinds. Its ``verify`` fails unless all
+the data is present. Server-generated values that ``verify`` needs are kept in ``Client.generated``.
 """
 
 from __future__ import annotations
@@ -14,36 +14,36 @@ from typing import Any
 from caveau.framework.totp import Totp
 
 Ask = Callable[[str, str, object, dict[str, str]], Awaitable[tuple[int, Any]]]
-"""Verb, path, body and headers; answers the status and the JSON."""
+"""A function that takes the verb, path, body and headers, and returns the status and the JSON body."""
 
 
 @dataclass
 class Client:
-    """``by`` is a token, the root token if left out; ``within`` a namespace."""
+    """An API client. In its methods, ``by`` is the token (root by default) and ``within`` is the namespace."""
 
     ask: Ask
     root: str
     time: Callable[[], float]
-    """The server's."""
+    """Returns the server's current time."""
     made: dict[str, str] = field(default_factory=dict)
 
     async def read(self, path: str, *, by: str = "", within: str = "") -> Any:
         return (await self._ask("GET", path, None, by, within))["data"]
 
     async def write(self, path: str, /, *, by: str = "", within: str = "", **body: object) -> Any:
-        answer = await self._ask("POST", path, body, by, within) or {}
-        return answer.get("auth") or answer.get("data") or answer
+        response = await self._ask("POST", path, body, by, within) or {}
+        return response.get("auth") or response.get("data") or response
 
     async def wrapped(self, path: str, *, by: str = "", ttl: str = "") -> Any:
         return (await self._ask("GET", path, None, by, "", ttl))["wrap_info"]
 
     async def _ask(self, verb: str, path: str, body: object, by: str, within: str, ttl: str = "") -> Any:
         headers = {"x-vault-token": by or self.root, "x-vault-namespace": within, "x-vault-wrap-ttl": ttl}
-        status, answer = await self.ask(
+        status, response = await self.ask(
             verb, f"/v1/{path}", body, {name: text for name, text in headers.items() if text}
         )
-        assert status < 400, f"{verb} {path}: {status} {answer}"
-        return answer
+        assert status < 400, f"{verb} {path}: {status} {response}"
+        return response
 
 
 class Policies:
@@ -64,7 +64,7 @@ class Policies:
         await client.write("sys/policies/password/bits", policy='length = 30\nrule "charset" { charset = "01" }')
 
     @classmethod
-    async def find(cls, client: Client) -> None:
+    async def verify(cls, client: Client) -> None:
         assert (await client.read("sys/policies/acl/app"))["policy"] == cls.app
         assert set((await client.read("sys/policies/password/bits/generate"))["password"]) == {"0", "1"}
 
@@ -85,25 +85,30 @@ class Secrets:
         await write("cubbyhole/own", note="mine")
 
     @staticmethod
-    async def find(client: Client) -> None:
+    async def verify(client: Client) -> None:
         read = client.read
         mount = await read("sys/mounts/kv")
         assert (mount["description"], mount["config"]["default_lease_ttl"]) == ("the old one", 3600)
         assert await read("kv/folder/app") == {"password": "hunter2"}
         assert (await read("secret/config"))["max_versions"] == 7
         assert (await read("secret/data/app"))["data"] == {"number": 4}
-        about = await read("secret/metadata/app")
-        about["versions"].pop("0", None)  # where older servers show what they do not know
-        assert about["custom_metadata"] == {"owner": "ann"}
-        assert [bool(each["deletion_time"]) for each in about["versions"].values()] == [True, False, False, False]
-        assert [each["destroyed"] for each in about["versions"].values()] == [False, True, False, False]
+        metadata = await read("secret/metadata/app")
+        metadata["versions"].pop("0", None)  # Older servers list unknown versions here.
+        assert metadata["custom_metadata"] == {"owner": "ann"}
+        assert [bool(version["deletion_time"]) for version in metadata["versions"].values()] == [
+            True,
+            False,
+            False,
+            False,
+        ]
+        assert [version["destroyed"] for version in metadata["versions"].values()] == [False, True, False, False]
         await client.write("secret/undelete/app", versions=[1])
         assert (await read("secret/data/app?version=1"))["data"] == {"number": 1}
         assert await read("cubbyhole/own") == {"note": "mine"}
 
 
 class Large:
-    """Format 2 stores long values apart. Stores of format 1 have none."""
+    """Large values, which format 2 stores separately. Stores of format 1 have none."""
 
     @staticmethod
     async def put(client: Client) -> None:
@@ -111,7 +116,7 @@ class Large:
         await client.write("kv/large", text="x" * 5000)
 
     @staticmethod
-    async def find(client: Client) -> None:
+    async def verify(client: Client) -> None:
         if length := int(client.made.get("large", 0)):
             assert await client.read("kv/large") == {"text": "x" * length}
 
@@ -130,11 +135,11 @@ class Keys:
         client.made["signature"] = (await write("transit/sign/signer", input=cls.text))["signature"]
 
     @classmethod
-    async def find(cls, client: Client) -> None:
-        write, made = client.write, client.made
+    async def verify(cls, client: Client) -> None:
+        write, generated = client.write, client.made
         assert (await client.read("transit/keys/cipher"))["latest_version"] == 2
-        assert (await write("transit/decrypt/cipher", ciphertext=made["ciphertext"]))["plaintext"] == cls.text
-        assert (await write("transit/verify/signer", input=cls.text, signature=made["signature"]))["valid"]
+        assert (await write("transit/decrypt/cipher", ciphertext=generated["ciphertext"]))["plaintext"] == cls.text
+        assert (await write("transit/verify/signer", input=cls.text, signature=generated["signature"]))["valid"]
 
 
 class Logins:
@@ -154,9 +159,9 @@ class Logins:
         await write(f"{role}/custom-secret-id", secret_id=cls.deployment["secret_id"])
 
     @classmethod
-    async def find(cls, client: Client) -> None:
-        again = await client.write("auth/userpass/login/ann", **cls.ann)
-        assert (again["entity_id"], again["token_policies"]) == (client.made["entity"], ["app", "default"])
+    async def verify(cls, client: Client) -> None:
+        login = await client.write("auth/userpass/login/ann", **cls.ann)
+        assert (login["entity_id"], login["token_policies"]) == (client.made["entity"], ["app", "default"])
         assert (await client.write("auth/approle/login", **cls.deployment))["token_policies"] == ["app", "default"]
 
 
@@ -174,22 +179,25 @@ class Factors:
         await write("identity/mfa/login-enforcement/bob", mfa_method_ids=[method], identity_entity_ids=[entity])
 
     @classmethod
-    async def find(cls, client: Client) -> None:
-        needed = (await client.write("auth/userpass/login/bob", **cls.bob))["mfa_requirement"]
+    async def verify(cls, client: Client) -> None:
+        requirement = (await client.write("auth/userpass/login/bob", **cls.bob))["mfa_requirement"]
         app = Totp(client.made["factor"])
-        given = {"phone": [app.code(app.counter(client.time()))]}
-        done = await client.write("sys/mfa/validate", mfa_request_id=needed["mfa_request_id"], mfa_payload=given)
-        assert done["entity_id"] == client.made["bob"]
-        client.made["keeper"] = done["client_token"]
+        payload = {"phone": [app.code(app.counter(client.time()))]}
+        auth = await client.write("sys/mfa/validate", mfa_request_id=requirement["mfa_request_id"], mfa_payload=payload)
+        assert auth["entity_id"] == client.made["bob"]
+        client.made["keeper"] = auth["client_token"]
 
 
 class Identity:
     @staticmethod
     async def put(client: Client) -> None:
-        write, made = client.write, client.made
-        await write(f"identity/entity/id/{made['entity']}", name="ann", metadata={"team": "red"})
+        write, generated = client.write, client.made
+        await write(f"identity/entity/id/{generated['entity']}", name="ann", metadata={"team": "red"})
         await write(
-            "identity/group", name="keepers", member_entity_ids=[made["entity"], made["bob"]], metadata={"a": "b"}
+            "identity/group",
+            name="keepers",
+            member_entity_ids=[generated["entity"], generated["bob"]],
+            metadata={"a": "b"},
         )
         accessor = (await client.read("sys/auth/userpass"))["accessor"]
         outside = await write("identity/group", name="outside", type="external")
@@ -197,55 +205,61 @@ class Identity:
         await write("identity/oidc/config", issuer="https://caveau.example.com")
         await write("identity/oidc/key/signing", allowed_client_ids=["*"])
         await write("identity/oidc/role/job", key="signing")
-        made["id_token"] = (await client.read("identity/oidc/token/job", by=made["ann"]))["token"]
+        generated["id_token"] = (await client.read("identity/oidc/token/job", by=generated["ann"]))["token"]
 
     @staticmethod
-    async def find(client: Client) -> None:
-        read, made = client.read, client.made
-        entity = await read(f"identity/entity/id/{made['entity']}")
+    async def verify(client: Client) -> None:
+        read, generated = client.read, client.made
+        entity = await read(f"identity/entity/id/{generated['entity']}")
         assert (entity["name"], entity["metadata"], entity["aliases"][0]["name"]) == ("ann", {"team": "red"}, "ann")
         keepers = await read("identity/group/name/keepers")
-        assert (set(keepers["member_entity_ids"]), keepers["metadata"]) == ({made["entity"], made["bob"]}, {"a": "b"})
+        assert (set(keepers["member_entity_ids"]), keepers["metadata"]) == (
+            {generated["entity"], generated["bob"]},
+            {"a": "b"},
+        )
         assert (await read("identity/group/name/outside"))["alias"]["name"] == "people"
-        assert (await client.write("identity/oidc/introspect", token=made["id_token"]))["active"] is True
+        assert (await client.write("identity/oidc/introspect", token=generated["id_token"]))["active"] is True
 
 
 class Approvals:
     @staticmethod
     async def put(client: Client) -> None:
         await client.write("kv/safe", code="1234")
-        waiting = await client.wrapped("kv/safe", by=client.made["ann"])
-        client.made |= {"waiting": waiting["token"], "accessor": waiting["accessor"]}
+        wrap_info = await client.wrapped("kv/safe", by=client.made["ann"])
+        client.made |= {"waiting": wrap_info["token"], "accessor": wrap_info["accessor"]}
 
     @staticmethod
-    async def find(client: Client) -> None:
-        made = client.made
-        assert (await client.write("sys/control-group/request", accessor=made["accessor"]))["approved"] is False
-        await client.write("sys/control-group/authorize", accessor=made["accessor"], by=made["keeper"])
-        assert await client.write("sys/wrapping/unwrap", token=made["waiting"]) == {"code": "1234"}
+    async def verify(client: Client) -> None:
+        generated = client.made
+        assert (await client.write("sys/control-group/request", accessor=generated["accessor"]))["approved"] is False
+        await client.write("sys/control-group/authorize", accessor=generated["accessor"], by=generated["keeper"])
+        assert await client.write("sys/wrapping/unwrap", token=generated["waiting"]) == {"code": "1234"}
 
 
 class Tokens:
     @staticmethod
     async def put(client: Client) -> None:
-        write, made = client.write, client.made
+        write, generated = client.write, client.made
         await write("auth/token/roles/job", allowed_policies="app", orphan=True)
-        made["periodic"] = (await write("auth/token/create/job", policies=["app"], period="24h"))["client_token"]
-        made["batch"] = (await write("auth/token/create", type="batch", policies=["app"], ttl="1h"))["client_token"]
-        child = await write("auth/token/create", by=made["ann"], ttl="30m", num_uses=3, meta={"for": "a child"})
-        made["child"] = child["client_token"]
-        made["wrapped"] = (await client.wrapped("kv/folder/app", ttl="1h"))["token"]
+        generated["periodic"] = (await write("auth/token/create/job", policies=["app"], period="24h"))["client_token"]
+        generated["batch"] = (await write("auth/token/create", type="batch", policies=["app"], ttl="1h"))[
+            "client_token"
+        ]
+        child = await write("auth/token/create", by=generated["ann"], ttl="30m", num_uses=3, meta={"for": "a child"})
+        generated["child"] = child["client_token"]
+        generated["wrapped"] = (await client.wrapped("kv/folder/app", ttl="1h"))["token"]
 
     @staticmethod
-    async def find(client: Client) -> None:
-        read, write, made = client.read, client.write, client.made
+    async def verify(client: Client) -> None:
+        read, write, generated = client.read, client.write, client.made
         for name in ("ann", "periodic", "batch", "child"):
-            assert await read("kv/folder/app", by=made[name]) == {"password": "hunter2"}
-        assert await write("sys/wrapping/unwrap", token=made["wrapped"]) == {"password": "hunter2"}
+            assert await read("kv/folder/app", by=generated[name]) == {"password": "hunter2"}
+        assert await write("sys/wrapping/unwrap", token=generated["wrapped"]) == {"password": "hunter2"}
         assert (await read("auth/token/roles/job"))["allowed_policies"] == ["app"]
-        child = await write("auth/token/lookup", token=made["child"])
+        child = await write("auth/token/lookup", token=generated["child"])
         assert (child["meta"], child["num_uses"], 0 < child["ttl"] <= 1800) == ({"for": "a child"}, 2, True)
-        assert len((await read("sys/leases/lookup/auth/userpass/login/ann?list=true"))["keys"]) == 2  # ``find`` has one
+        # ``verify`` adds one
+        assert len((await read("sys/leases/lookup/auth/userpass/login/ann?list=true"))["keys"]) == 2
 
 
 class Namespaces:
@@ -263,10 +277,10 @@ class Namespaces:
         client.made["unlock"] = (await write("sys/namespaces/api-lock/lock/locked"))["unlock_key"]
 
     @staticmethod
-    async def find(client: Client) -> None:
+    async def verify(client: Client) -> None:
         assert (await client.read("sys/namespaces/team"))["custom_metadata"] == {"colour": "red"}
-        found = await client.read("kv/app", within="team/sub", by=client.made["of_sub"])
-        assert found == {"password": "of the team"}
+        secret = await client.read("kv/app", within="team/sub", by=client.made["of_sub"])
+        assert secret == {"password": "of the team"}
         await client.write("sys/namespaces/api-lock/unlock/locked", unlock_key=client.made["unlock"])
 
 
@@ -283,7 +297,7 @@ class Settings:
         await write("kv/later", term="second")
 
     @staticmethod
-    async def find(client: Client) -> None:
+    async def verify(client: Client) -> None:
         read = client.read
         assert (await read("sys/quotas/rate-limit/all"))["rate"] == 1000
         assert (await read("sys/quotas/lease-count/logins"))["max_leases"] == 50

@@ -1,4 +1,4 @@
-"""A server whose computer loses its power, or its network, while it writes: nobody tells the database of it."""
+"""A server whose machine loses power or network while it writes, so that the database is not notified."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ asyncio.run(main())
 
 @pytest.fixture
 def computers() -> Iterator[tuple[str, str]]:
-    """Two with a cable between them: each a network namespace with ``eth0``."""
+    """Two network namespaces, connected by a veth pair named ``eth0`` on both sides."""
     if reason := missing():
         pytest.skip(reason)
     near, far = (f"caveau-{name}-{os.getpid()}" for name in ("near", "far"))
@@ -64,8 +64,8 @@ def computers() -> Iterator[tuple[str, str]]:
 @pytest.mark.slow
 def test_another_leads_soon_and_the_first_one_ends(postgresql: Cluster, computers: tuple[str, str]) -> None:
     database = postgresql.database()
-    quick = "?keepalives_idle=1&keepalives_interval=1&keepalives_count=1&tcp_user_timeout=1000"
-    url = postgresql.url(database).replace("127.0.0.1", NEAR) + quick
+    short_timeouts = "?keepalives_idle=1&keepalives_interval=1&keepalives_count=1&tcp_user_timeout=1000"
+    url = postgresql.url(database).replace("127.0.0.1", NEAR) + short_timeouts
 
     def server(namespace: str) -> subprocess.Popen[str]:
         argv = ["ip", "netns", "exec", namespace, sys.executable, "-c", _SERVER, url]
@@ -73,7 +73,7 @@ def test_another_leads_soon_and_the_first_one_ends(postgresql: Cluster, computer
         stack.callback(process.kill)
         return process
 
-    def says(process: subprocess.Popen[str]) -> str:
+    def read_line(process: subprocess.Popen[str]) -> str:
         assert process.stdout is not None
         return process.stdout.readline().strip()
 
@@ -86,8 +86,8 @@ def test_another_leads_soon_and_the_first_one_ends(postgresql: Cluster, computer
         postgresql.start(NEAR)
         stack.callback(postgresql.stop)
         first = server(far)
-        assert says(first) == "writes"
+        assert read_line(first) == "writes"
         second = server(near)
         subprocess.run(["ip", "-n", far, "link", "set", "eth0", "down"], check=True)
-        assert says(second) == "writes"
-        assert says(first) == "has ended"
+        assert read_line(second) == "writes"
+        assert read_line(first) == "has ended"

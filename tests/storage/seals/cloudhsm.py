@@ -1,4 +1,4 @@
-"""AWS CloudHSM, as far as it differs from SoftHSM: see ``cloudhsm.c``."""
+"""A PKCS#11 module that emulates how AWS CloudHSM differs from SoftHSM. See ``cloudhsm.c``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SOFTHSM = "/usr/lib/softhsm/libsofthsm2.so"
 
 
 def build(folder: Path) -> str:
-    """Return the path of the module. Skips the test without a compiler."""
+    """Compile the module and return its path. Skips the test if there is no compiler."""
     compiler = shutil.which("cc")
     if compiler is None:
         pytest.skip("cc is not installed")

@@ -1,4 +1,4 @@
-"""No seal looks for a cloud by itself: not for the metadata of a machine, nor for somebody's credentials."""
+"""Prevents seals from discovering cloud instance metadata or the developer's credentials."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ def _no_cloud(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     for name in os.environ:
         if name.startswith(PREFIXES) or name.lower().endswith("_proxy"):
             monkeypatch.delenv(name)
-    # Not by only_loopback: its end comes first, and monkeypatch would then put back what a test has changed of these.
+    # These are not left to only_loopback. It exits first, and monkeypatch would then restore stale values for any of
+    # them that a test changed.
     for name, value in NOWHERE.items():
         monkeypatch.setenv(name, value)
     with only_loopback():

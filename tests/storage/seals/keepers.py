@@ -1,4 +1,4 @@
-"""Those who keep a seal's key, on this machine: what a configuration says of each, and of its failures."""
+"""Local stand-ins for the KMS behind a seal, with the seal configurations that use them or make them fail."""
 
 from __future__ import annotations
 
@@ -19,32 +19,36 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Keeper:
-    """``config``: a seal's block that works. ``other_key`` and ``failures`` replace some of its settings."""
+    """A KMS for the conformance tests.
+
+    ``config`` is a working seal configuration. ``other_key`` and ``failures`` override some of its settings.
+    """
 
     seal: str
     config: Mapping[str, str]
     other_key: Mapping[str, str]
     environment: Mapping[str, str] = field(default_factory=dict)
     failures: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Settings by the pattern of the error that they lead to."""
+    """Settings that cause a failure, keyed by the pattern of the expected error."""
     renew: Callable[[], object] | None = None
-    """Replace the key by a newer one, if it is the keeper who does that."""
+    """Rotates the key, if rotation happens within the KMS."""
     repair: Callable[[], object] | None = None
-    """Undo what a server that was killed has done to the keeper, if that is weaker than real ones."""
+    """Repairs damage that a killed server did to the KMS, if the stand-in is less robust than a real one."""
     secrets: tuple[str, ...] = ()
-    """What no error may show."""
+    """Strings that must not appear in any error message."""
 
     def block(self) -> str:
+        """Return the HCL ``seal`` block for ``config``."""
         lines = (f'  {name} = "{value}"' for name, value in self.config.items())
         return "\n".join((f'seal "{self.seal}" {{', *lines, "}"))
 
 
 @contextlib.contextmanager
-def answering(answer: bytes, context: ssl.SSLContext | None = None) -> Iterator[str]:
-    """HOST:PORT where everybody gets this answer, whatever they ask."""
+def answering(response: bytes, context: ssl.SSLContext | None = None) -> Iterator[str]:
+    """Run a server that sends the same raw bytes in response to every request, and yield its HOST:PORT."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
-        def answer_all() -> None:
+        def serve() -> None:
             while True:
                 with contextlib.suppress(ssl.SSLError, ConnectionError):
                     try:
@@ -53,12 +57,12 @@ def answering(answer: bytes, context: ssl.SSLContext | None = None) -> Iterator[
                         return
                     with connection if context is None else context.wrap_socket(connection, server_side=True) as client:
                         client.recv(1 << 16)
-                        client.sendall(answer)
+                        client.sendall(response)
                         client.shutdown(socket.SHUT_WR)
-                        while client.recv(1 << 16):  # else what was not read yet resets the connection
+                        while client.recv(1 << 16):  # Unread data would cause a connection reset.
                             pass
 
-        thread = threading.Thread(target=answer_all, daemon=True)
+        thread = threading.Thread(target=serve, daemon=True)
         thread.start()
         yield f"127.0.0.1:{listener.getsockname()[1]}"
         listener.shutdown(socket.SHUT_RDWR)
@@ -66,31 +70,34 @@ def answering(answer: bytes, context: ssl.SSLContext | None = None) -> Iterator[
 
 
 def http_answer(status: str, body: str, missing: int = 0) -> bytes:
-    """An answer of which the last ``missing`` bytes do not come."""
+    """Return a raw HTTP response whose body is ``missing`` bytes shorter than its Content-Length."""
     length = len(body) + missing
     head = f"HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\nConnection: close"
     return f"{head}\r\n\r\n{body}".encode()
 
 
 class Refusal(Exception):
-    """The status, the JSON and perhaps headers of an answer that is an error."""
+    """An error response. The arguments are the status, the JSON body and, optionally, the headers."""
 
 
 @contextlib.contextmanager
-def serving(answer: Callable[[Any, bytes], object], context: ssl.SSLContext | None = None) -> Iterator[str]:
-    """HOST:PORT of a server that gives as JSON what ``answer`` makes of a request and its body, or its Refusal. Bytes
-    are sent as they are."""
+def serving(handle: Callable[[Any, bytes], object], context: ssl.SSLContext | None = None) -> Iterator[str]:
+    """Run an HTTP server and yield its HOST:PORT.
+
+    The callback receives each request and its body. Its result is sent as JSON, or unchanged if it is bytes. It raises
+    ErrorResponse to send an error.
+    """
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
             headers: Mapping[str, str] = {}
             try:
-                status, found = 200, answer(self, body)
-            except Refusal as refusal:
-                status, found, *more = refusal.args
-                headers = more[0] if more else {}
-            content = found if isinstance(found, bytes) else json.dumps(found).encode()
+                status, result = 200, handle(self, body)
+            except Refusal as error:
+                status, result, *rest = error.args
+                headers = rest[0] if rest else {}
+            content = result if isinstance(result, bytes) else json.dumps(result).encode()
             self.send_response(status)
             self.send_header("Content-Type", "application/json")
             self.send_header("Content-Length", str(len(content)))
@@ -117,7 +124,7 @@ def serving(answer: Callable[[Any, bytes], object], context: ssl.SSLContext | No
 
 
 class Versions:
-    """A key as key services have it: it encrypts with its newest version, and decrypts with that and all older ones."""
+    """A versioned KMS key, which encrypts with its newest version and decrypts with any version."""
 
     def __init__(self) -> None:
         self._ciphers: list[AESGCM] = []
@@ -135,7 +142,7 @@ class Versions:
         return bytes([self.newest]) + nonce + self._ciphers[-1].encrypt(nonce, plaintext, None)
 
     def decrypt(self, ciphertext: bytes) -> bytes | None:
-        """None for what it has not encrypted."""
+        """Return the plaintext, or None if this key did not produce ``ciphertext``."""
         with contextlib.suppress(InvalidTag, IndexError, ValueError):
             return self._ciphers[ciphertext[0] - 1].decrypt(ciphertext[1:13], ciphertext[13:], None)
         return None

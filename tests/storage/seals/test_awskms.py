@@ -1,4 +1,4 @@
-"""AWS's Key Management Service, as moto serves it."""
+"""The AWS KMS seal, tested against moto."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ EXPIRED = {"__type": "ExpiredTokenException", "message": f"The security token is
 
 
 @pytest.fixture(scope="session")
-def keeper() -> Iterator[Keeper]:
+def kms() -> Iterator[Keeper]:
     from moto.server import ThreadedMotoServer
 
     server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     server.start()
     endpoint = "http://{}:{}".format(*server.get_host_and_port())
-    kms = Session().create_client(
+    client = Session().create_client(
         "kms", region_name="eu-west-1", endpoint_url=endpoint, aws_access_key_id="a", aws_secret_access_key="b"
     )
 
     def new_key() -> str:
-        return kms.create_key()["KeyMetadata"]["KeyId"]
+        return client.create_key()["KeyMetadata"]["KeyId"]
 
-    kms.create_alias(AliasName="alias/unseal", TargetKeyId=new_key())
+    client.create_alias(AliasName="alias/unseal", TargetKeyId=new_key())
     with (
-        answering(http_answer("400 Bad Request", json.dumps(EXPIRED))) as refusing,
-        answering(http_answer("200 OK", '{"Plaintext": "cnJy', missing=40)) as cutting,
+        answering(http_answer("400 Bad Request", json.dumps(EXPIRED))) as rejecting,
+        answering(http_answer("200 OK", '{"Plaintext": "cnJy', missing=40)) as truncating,
     ):
         yield Keeper(
             seal="awskms",
@@ -50,38 +50,38 @@ def keeper() -> Iterator[Keeper]:
             other_key={"kms_key_id": new_key()},
             failures={
                 "AWS KMS answered ExpiredTokenException: The security token is expired$": {
-                    "endpoint": f"http://{refusing}"
+                    "endpoint": f"http://{rejecting}"
                 },
                 "AWS KMS cannot be reached: Connection refused": {"endpoint": f"http://{NOWHERE}"},
-                "AWS KMS cannot be reached: .*40 more expected": {"endpoint": f"http://{cutting}"},
+                "AWS KMS cannot be reached: .*40 more expected": {"endpoint": f"http://{truncating}"},
             },
-            renew=lambda: kms.update_alias(AliasName="alias/unseal", TargetKeyId=new_key()),
+            renew=lambda: client.update_alias(AliasName="alias/unseal", TargetKeyId=new_key()),
             secrets=(SECRET, TOKEN),
         )
     server.stop()
 
 
 class TestAwsKms(Conformance):
-    def test_credentials_may_come_from_the_environment(self, keeper, monkeypatch):
-        without = {"access_key": "", "secret_key": "", "session_token": ""}
+    def test_credentials_may_come_from_the_environment(self, kms, monkeypatch):
+        no_credentials = {"access_key": "", "secret_key": "", "session_token": ""}
         with pytest.raises(StoreError, match="there are no credentials for AWS"):
-            AwsKmsSeal.from_config({**keeper.config, **without}).encrypt(ROOT)
+            AwsKmsSeal.from_config({**kms.config, **no_credentials}).encrypt(ROOT)
         monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIAEXAMPLE")
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
-        seal = AwsKmsSeal.from_config({**keeper.config, **without})
+        seal = AwsKmsSeal.from_config({**kms.config, **no_credentials})
         assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT
 
 
 @pytest.mark.parametrize("source", ["credentials file", "role of the pod"])
-def test_credentials_that_only_the_configuration_names(keeper, source, monkeypatch, tmp_path):
-    config = {**keeper.config, "access_key": "", "secret_key": "", "session_token": ""}
+def test_credentials_that_only_the_configuration_names(kms, source, monkeypatch, tmp_path):
+    config = {**kms.config, "access_key": "", "secret_key": "", "session_token": ""}
     file = tmp_path / "credentials"
     if source == "credentials file":
         file.write_text("[unseal]\naws_access_key_id = AKIAEXAMPLE\naws_secret_access_key = s3cret\n")
         config |= {"shared_creds_filename": str(file), "shared_creds_profile": "unseal"}
     else:
         file.write_text("of the pod")
-        monkeypatch.setenv("AWS_ENDPOINT_URL_STS", keeper.config["endpoint"])
+        monkeypatch.setenv("AWS_ENDPOINT_URL_STS", kms.config["endpoint"])
         config |= {"web_identity_token_file": str(file), "role_arn": "arn:aws:iam::123456789012:role/unseal"}
     seal = AwsKmsSeal.from_config(config)
     assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT

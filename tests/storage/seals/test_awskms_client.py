@@ -1,4 +1,4 @@
-"""Where AWS KMS is asked, and with which credentials. Nothing is sent here."""
+"""The endpoint and credentials that the AWS KMS client uses. These tests send no real requests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ METADATA = {"/latest/api/token": "t", "-credentials/": "unseal", "-credentials/u
 
 
 def asked(**settings: str) -> list[tuple[str, str, dict[str, str]]]:
-    """The requests for an operation."""
+    """Return the HTTP requests that one Encrypt call makes."""
     client = Asked({"": {"KeyId": "k"}} | METADATA)
     AwsKms(Transport(lambda _: client), server_credentials=ANYWHERE, **settings).ask("Encrypt", KeyId="k")
     return client.seen
@@ -30,8 +30,8 @@ def asked(**settings: str) -> list[tuple[str, str, dict[str, str]]]:
 def test_the_environment_says_where_the_service_is(environment, url, monkeypatch):
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
-    [(_, place, headers)] = asked(access_key="AKIA1", secret_key="s3cret")
-    assert place == url
+    [(_, actual_url, headers)] = asked(access_key="AKIA1", secret_key="s3cret")
+    assert actual_url == url
     assert headers["x-amz-target"] == "TrentService.Encrypt"
 
 
@@ -39,6 +39,6 @@ def test_the_role_of_the_machine_is_used_unless_that_is_disabled(monkeypatch):
     with pytest.raises(StoreError, match="there are no credentials for AWS"):
         asked()
     monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
-    *lent, (_, _, headers) = asked()
-    assert {url.partition("/latest/")[0] for _, url, _ in lent} == {"http://169.254.169.254"}
+    *metadata_requests, (_, _, headers) = asked()
+    assert {url.partition("/latest/")[0] for _, url, _ in metadata_requests} == {"http://169.254.169.254"}
     assert headers["x-amz-security-token"] == "session"

@@ -1,4 +1,4 @@
-"""An Azure Key Vault, and Microsoft's identity platform before it, by their documented REST API."""
+"""The Azure Key Vault seal, tested against fakes of the documented Key Vault and identity platform APIs."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ class Azure:
     @staticmethod
     def _identity(path: str, tenant: str, form: dict[str, list[str]]) -> object:
         if path == "/house/v2.0/.well-known/openid-configuration":
-            places = {"authorization_endpoint": "authorize", "token_endpoint": "token"}
-            return {name: f"{tenant}/oauth2/v2.0/{place}" for name, place in places.items()}
+            endpoints = {"authorization_endpoint": "authorize", "token_endpoint": "token"}
+            return {name: f"{tenant}/oauth2/v2.0/{endpoint}" for name, endpoint in endpoints.items()}
         assert path == "/house/oauth2/v2.0/token"
         assert form["scope"][0].startswith("https://0.0.1:")
         if form["client_id"] != [CLIENT] or form.get("client_secret", form.get("client_assertion")) != [SECRET]:
@@ -62,7 +62,7 @@ class Azure:
 
     @staticmethod
     def _machine(headers, query: dict[str, list[str]]) -> object:
-        """The managed identity of an app service."""
+        """Handle a token request to the managed identity endpoint of an App Service."""
         assert headers["X-IDENTITY-HEADER"] == SECRET
         assert query["resource"][0].startswith("https://0.0.1:")
         if query.get("client_id", [CLIENT]) != [CLIENT]:
@@ -71,13 +71,13 @@ class Azure:
 
 
 @pytest.fixture(scope="session")
-def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
     azure, authority = Azure(), Authority(tmp_path_factory.mktemp("azure"))
     pair, context = authority.issue("azure"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
     with (
         serving(azure.answer, context) as address,
-        answering(http_answer("200 OK", '{"key": {', missing=40), context) as cutting,
+        answering(http_answer("200 OK", '{"key": {', missing=40), context) as truncating,
     ):
         port = address.rpartition(":")[2]
         yield Keeper(
@@ -97,7 +97,7 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
                     "client_secret": "wrong~example"
                 },
                 f"{NOWHERE} cannot be reached": {"resource": NOWHERE.removeprefix("127.")},
-                "cannot be reached: .*40 more expected": {"resource": f"0.0.1:{cutting.rpartition(':')[2]}"},
+                "cannot be reached: .*40 more expected": {"resource": f"0.0.1:{truncating.rpartition(':')[2]}"},
             },
             renew=azure.keys["unseal"].rotate,
             secrets=(SECRET, TOKEN, "wrong~example"),
@@ -105,24 +105,24 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
 
 
 class TestAzureKeyVault(Conformance):
-    def test_the_identity_of_a_workload_in_kubernetes(self, keeper, tmp_path, monkeypatch):
+    def test_the_identity_of_a_workload_in_kubernetes(self, kms, tmp_path, monkeypatch):
         (tmp_path / "token").write_text(SECRET)
         monkeypatch.setenv("AZURE_TENANT_ID", "house")
         monkeypatch.setenv("AZURE_CLIENT_ID", CLIENT)
         monkeypatch.setenv("AZURE_FEDERATED_TOKEN_FILE", str(tmp_path / "token"))
-        self._works(keeper, tenant_id="", client_id="", client_secret="")
+        self._works(kms, tenant_id="", client_id="", client_secret="")
 
-    def test_the_identity_of_a_machine(self, keeper, monkeypatch):
-        monkeypatch.setenv("IDENTITY_ENDPOINT", f"{keeper.environment['AZURE_AUTHORITY_HOST']}/machine")
+    def test_the_identity_of_a_machine(self, kms, monkeypatch):
+        monkeypatch.setenv("IDENTITY_ENDPOINT", f"{kms.environment['AZURE_AUTHORITY_HOST']}/machine")
         monkeypatch.setenv("IDENTITY_HEADER", SECRET)
-        self._works(keeper, tenant_id="", client_id="", client_secret="")
-        self._works(keeper, tenant_id="", client_secret="")
+        self._works(kms, tenant_id="", client_id="", client_secret="")
+        self._works(kms, tenant_id="", client_secret="")
         with pytest.raises(StoreError, match=r"Azure's credentials cannot be used: .* No such managed identity"):
-            self._works(keeper, tenant_id="", client_id="another", client_secret="")
+            self._works(kms, tenant_id="", client_id="another", client_secret="")
 
     @staticmethod
-    def _works(keeper: Keeper, **changed: str) -> None:
-        seal = AzureKeyVaultSeal.from_config({**keeper.config, **changed})
+    def _works(kms: Keeper, **changed: str) -> None:
+        seal = AzureKeyVaultSeal.from_config({**kms.config, **changed})
         assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT
 
 

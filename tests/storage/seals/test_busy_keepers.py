@@ -1,4 +1,4 @@
-"""Key services that get too many requests: the next attempt succeeds."""
+"""KMS clients retry requests that are rate limited."""
 
 from __future__ import annotations
 
@@ -19,26 +19,26 @@ AWS = {"__type": "ThrottlingException", "message": "Rate exceeded"}
 
 @pytest.fixture
 def busy():
-    """A service that refuses the first two requests: its URL."""
-    refusals = [(429, {"errors": ["too many"]}, {"Retry-After": "0"}), (400, AWS, {})]
+    """The URL of a service that rejects the first two requests."""
+    errors = [(429, {"errors": ["too many"]}, {"Retry-After": "0"}), (400, AWS, {})]
 
-    def answer(request, body):
-        status, problem, headers = refusals[request.headers.get("X-Amz-Target") is not None]
-        count.append(status)
-        if len(count) <= 2:
+    def handle(request, body):
+        status, problem, headers = errors[request.headers.get("X-Amz-Target") is not None]
+        statuses.append(status)
+        if len(statuses) <= 2:
             raise Refusal(status, problem, headers)
         return {"KeyId": "k", "CiphertextBlob": base64.b64encode(b"x").decode(), "auth": json.loads(body or "{}")}
 
-    count = []
-    with serving(answer) as place:
-        yield f"http://{place}"
-    assert len(count) == 3
+    statuses = []
+    with serving(handle) as address:
+        yield f"http://{address}"
+    assert len(statuses) == 3
 
 
 def test_rest(busy):
     url, transport = f"{busy}/encrypt", rest.Transport()
-    answer = transport.wait(ask(transport.connected(), "", "POST", url, body={"plaintext": "eA=="}))
-    assert answer["auth"] == {"plaintext": "eA=="}
+    response = transport.wait(ask(transport.connected(), "", "POST", url, body={"plaintext": "eA=="}))
+    assert response["auth"] == {"plaintext": "eA=="}
 
 
 def test_awskms(busy):

@@ -1,4 +1,4 @@
-"""Google Cloud's Key Management Service, and the token service that serves it, by their documented REST API."""
+"""The Google Cloud KMS seal, tested against fakes of the documented KMS and OAuth token APIs."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Google:
 
 
 def account(file: Path, private: rsa.RSAPrivateKey, address: str) -> str:
-    """A service account's key, as Google gives it to download."""
+    """Write a service account key file in Google's format, and return its path."""
     pem = private.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -71,9 +71,9 @@ def account(file: Path, private: rsa.RSAPrivateKey, address: str) -> str:
 
 
 @pytest.fixture(scope="session")
-def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
     google, folder = Google(), tmp_path_factory.mktemp("google")
-    with serving(google.answer) as address, answering(http_answer("200 OK", '{"name": "pro', missing=40)) as cutting:
+    with serving(google.answer) as address, answering(http_answer("200 OK", '{"name": "pro', missing=40)) as truncating:
         other = account(folder / "other.json", OTHER_RSA, address)
         yield Keeper(
             seal="gcpckms",
@@ -90,7 +90,7 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
                 "credentials cannot be used: .*invalid_grant: Invalid JWT Signature": {"credentials": other},
                 "credentials cannot be used: .*No such file": {"credentials": "/none.json"},
                 f"{NOWHERE} cannot be reached": {"endpoint": f"http://{NOWHERE}"},
-                "cannot be reached: .*40 more expected": {"endpoint": f"http://{cutting}"},
+                "cannot be reached: .*40 more expected": {"endpoint": f"http://{truncating}"},
             },
             renew=google.keys[f"{KEYS}unseal"].rotate,
             secrets=(TOKEN, "PRIVATE KEY"),
@@ -98,7 +98,7 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
 
 
 class TestGcpCkms(Conformance):
-    def test_credentials_may_come_from_the_environment(self, keeper, monkeypatch):
-        monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", keeper.config["credentials"])
-        seal = GcpCkmsSeal.from_config({**keeper.config, "credentials": ""})
+    def test_credentials_may_come_from_the_environment(self, kms, monkeypatch):
+        monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", kms.config["credentials"])
+        seal = GcpCkmsSeal.from_config({**kms.config, "credentials": ""})
         assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT

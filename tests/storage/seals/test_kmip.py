@@ -1,4 +1,4 @@
-"""A key manager that speaks KMIP: the server of PyKMIP."""
+"""The KMIP seal, tested against the PyKMIP server."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ from kmip.services.server.session import KmipSession
 from .conformance import Conformance
 from .keepers import Keeper, answering
 
-pytestmark = pytest.mark.filterwarnings("ignore::sqlalchemy.exc.SAWarning")  # how PyKMIP's server uses it
+pytestmark = pytest.mark.filterwarnings("ignore::sqlalchemy.exc.SAWarning")  # caused by the PyKMIP server
 
 
 @contextlib.contextmanager
 def served(engine: KmipEngine, context: ssl.SSLContext) -> Iterator[str]:
-    """HOST:PORT of the engine."""
+    """Serve ``engine`` over TLS, and yield its HOST:PORT."""
 
     def accept() -> None:
         with contextlib.suppress(OSError):
@@ -58,16 +58,16 @@ def new_key(engine: KmipEngine, owner: str) -> str:
 
 
 @pytest.fixture(scope="session")
-def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
     folder: Path = tmp_path_factory.mktemp("kmip")
     authority = Authority(folder)
-    with warnings.catch_warnings(action="ignore"):  # the server has old ciphers too
+    with warnings.catch_warnings(action="ignore"):  # The server also loads deprecated ciphers.
         engine = KmipEngine(policies, str(folder / "keys.db"))
     server, client, stranger = (authority.issue(name) for name in ("kmip", "caveau", "stranger"))
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(authority.pem))
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(server.cert, server.key)
-    with served(engine, context) as address, answering(b"\x42\x00\x7b\x01\x00\x00\x00\x80half", context) as cutting:
+    with served(engine, context) as address, answering(b"\x42\x00\x7b\x01\x00\x00\x00\x80half", context) as truncating:
         yield Keeper(
             seal="kmip",
             config={
@@ -81,7 +81,7 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
             failures={
                 "answered PERMISSION_DENIED": {"client_cert": str(stranger.cert), "client_key": str(stranger.key)},
                 f"{NOWHERE} cannot be reached: .*refused": {"endpoint": NOWHERE},
-                "cannot be reached: .*expected 128, received 4": {"endpoint": cutting},
+                "cannot be reached: .*expected 128, received 4": {"endpoint": truncating},
                 "certificate is not valid for 'elsewhere'": {"server_name": "elsewhere"},
             },
         )
@@ -97,6 +97,6 @@ class TestKmip(Conformance):
     ({"ca_cert": "/none.pem"}, "No such file"),
 ])  # fmt: skip
 def test_mistakes_are_named(changed, problem):
-    right = {"endpoint": NOWHERE, "kms_key_id": "1", "client_cert": "/none.pem", "client_key": "/none.pem"}
+    valid = {"endpoint": NOWHERE, "kms_key_id": "1", "client_cert": "/none.pem", "client_key": "/none.pem"}
     with pytest.raises(InvalidRequest, match=problem):
-        KmipSeal.from_config(right | changed)
+        KmipSeal.from_config(valid | changed)

@@ -1,4 +1,4 @@
-"""A vault of Oracle's cloud, by its documented REST API and signatures."""
+"""The OCI KMS seal, tested against a fake of its documented REST API and request signatures."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ class Oracle:
     def answer(self, request, body: bytes) -> object:
         key_id, names, signature = AUTHORIZATION.fullmatch(request.headers["Authorization"]).groups()
         assert names == "date (request-target) host content-length content-type x-content-sha256"
-        known = {**{k.lower(): v for k, v in request.headers.items()}, "(request-target)": f"post {request.path}"}
-        text = "\n".join(f"{name}: {known[name]}" for name in names.split()).encode()
+        headers = {**{k.lower(): v for k, v in request.headers.items()}, "(request-target)": f"post {request.path}"}
+        text = "\n".join(f"{name}: {headers[name]}" for name in names.split()).encode()
         try:
             self.private.public_key().verify(b64decode(signature), text, PKCS1v15(), SHA256())
         except InvalidSignature:
@@ -66,7 +66,7 @@ class Oracle:
 
 
 def profile(folder: Path, private: rsa.RSAPrivateKey) -> str:
-    """As Oracle's console tells to write it, with the label below the key."""
+    """Write an OCI profile and API key as Oracle's console instructs, with a label after the key. Return its path."""
     pem = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (folder / "api.pem").write_bytes(pem + b"OCI_API_KEY\n")
     tenancy, user, fingerprint = ID.split("/")
@@ -77,9 +77,9 @@ def profile(folder: Path, private: rsa.RSAPrivateKey) -> str:
 
 
 @pytest.fixture(scope="session")
-def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
     oracle = Oracle()
-    with serving(oracle.answer) as address, answering(http_answer("200 OK", '{"cipher', missing=40)) as cutting:
+    with serving(oracle.answer) as address, answering(http_answer("200 OK", '{"cipher', missing=40)) as truncating:
         yield Keeper(
             seal="ocikms",
             config={
@@ -92,27 +92,27 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
             other_key={"key_id": "ocid1.key.oc1.iad.second"},
             failures={
                 f"{NOWHERE} cannot be reached": {"crypto_endpoint": f"http://{NOWHERE}"},
-                "cannot be reached: .*40 more expected": {"crypto_endpoint": f"http://{cutting}"},
+                "cannot be reached: .*40 more expected": {"crypto_endpoint": f"http://{truncating}"},
             },
             renew=oracle.keys["ocid1.key.oc1.iad.first"].rotate,
         )
 
 
 class TestOciKms(Conformance):
-    def test_a_key_that_oracle_does_not_know(self, keeper, tmp_path, monkeypatch):
+    def test_a_key_that_oracle_does_not_know(self, kms, tmp_path, monkeypatch):
         monkeypatch.setenv("OCI_CONFIG_FILE", profile(tmp_path, OTHER_RSA))
         with pytest.raises(StoreError, match="answered 401: Failed to verify the HTTP"):
-            OciKmsSeal.from_config(keeper.config).encrypt(ROOT)
+            OciKmsSeal.from_config(kms.config).encrypt(ROOT)
 
     @pytest.mark.parametrize(("content", "problem"), [
         ("[DEFAULT]\nuser=a", "DEFAULT of .* has no tenancy"),
         ("user=a", "no section headers"),
     ])  # fmt: skip
-    def test_a_profile_that_cannot_be_used(self, keeper, content, problem, tmp_path, monkeypatch):
+    def test_a_profile_that_cannot_be_used(self, kms, content, problem, tmp_path, monkeypatch):
         (tmp_path / "config").write_text(content)
         monkeypatch.setenv("OCI_CONFIG_FILE", str(tmp_path / "config"))
         with pytest.raises(StoreError, match=problem):
-            OciKmsSeal.from_config(keeper.config).encrypt(ROOT)
+            OciKmsSeal.from_config(kms.config).encrypt(ROOT)
 
 
 SAMPLE_KEY = b"""-----BEGIN RSA PRIVATE KEY-----
@@ -138,7 +138,7 @@ SAMPLE_BODY = b"""{
 
 
 def test_the_example_of_oracles_documentation():
-    """Of "Request Signatures": the key of draft-cavage-http-signatures-08, and a POST."""
+    """The POST example from "Request Signatures", which uses the key of draft-cavage-http-signatures-08."""
     url = "https://iaas.us-phoenix-1.oraclecloud.com/20160918/volumeAttachments"
     signature = Signature("t/u/f", load_pem_private_key(SAMPLE_KEY, None))
     headers = signature.headers("POST", url, SAMPLE_BODY, "Thu, 05 Jan 2014 21:31:40 GMT")
@@ -155,6 +155,6 @@ def test_the_example_of_oracles_documentation():
     ({"crypto_endpoint": "house-crypto.kms"}, "crypto_endpoint is a URL"),
 ])  # fmt: skip
 def test_mistakes_are_named(changed, problem):
-    right = {"key_id": "ocid1.key", "crypto_endpoint": "https://house-crypto.kms", "auth_type_api_key": "true"}
+    valid = {"key_id": "ocid1.key", "crypto_endpoint": "https://house-crypto.kms", "auth_type_api_key": "true"}
     with pytest.raises(InvalidRequest, match=problem):
-        OciKmsSeal.from_config(right | changed)
+        OciKmsSeal.from_config(valid | changed)

@@ -1,4 +1,4 @@
-"""A hardware module, as SoftHSM plays one."""
+"""The PKCS#11 seal, tested against SoftHSM."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PIN = "73519"
 
 
 @pytest.fixture(scope="session")
-def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
     require("softhsm2-util")
     home: Path = tmp_path_factory.mktemp("softhsm")
     (home / "softhsm2.conf").write_text(f"directories.tokendir = {home}\n")
@@ -34,8 +34,8 @@ def keeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
         with module.get_token(token_label="caveau").open(True, PIN) as session:
             for label in ("first", "second"):
                 session.generate_key(pkcs11.KeyType.AES, 256, label=label, store=True)
-            only = pkcs11.MechanismFlag.ENCRYPT
-            session.generate_key(pkcs11.KeyType.AES, 256, label="encrypts", store=True, capabilities=only)
+            encrypt_only = pkcs11.MechanismFlag.ENCRYPT
+            session.generate_key(pkcs11.KeyType.AES, 256, label="encrypts", store=True, capabilities=encrypt_only)
             session.generate_keypair(pkcs11.KeyType.RSA, 2048, label="pair", id=b"\x12\x34", store=True)
         module.finalize()
         (token,) = home.glob("*/token.object")
@@ -63,9 +63,9 @@ def cloudhsm(tmp_path_factory):
     return cloudhsm_module.build(tmp_path_factory.mktemp("cloudhsm"))
 
 
-async def test_a_module_that_chooses_the_nonce_itself(keeper, cloudhsm):
-    wrapped = await (await seal(keeper, lib=cloudhsm)).wrap(ROOT)
-    assert await (await seal(keeper)).unwrap(wrapped) == ROOT
+async def test_a_module_that_chooses_the_nonce_itself(kms, cloudhsm):
+    wrapped = await (await seal(kms, lib=cloudhsm)).wrap(ROOT)
+    assert await (await seal(kms)).unwrap(wrapped) == ROOT
 
 
 @pytest.mark.parametrize("how", [
@@ -73,32 +73,32 @@ async def test_a_module_that_chooses_the_nonce_itself(keeper, cloudhsm):
     {"mechanism": "CKM_RSA_PKCS_OAEP", "key_label": "pair", "rsa_oaep_hash": "sha1"},
     {"key_label": "", "key_id": "0x1234", "rsa_oaep_hash": "sha1"},
 ], ids=["AES-CBC and HMAC", "RSA-OAEP", "by the key's id"])  # fmt: skip
-async def test_other_mechanisms(keeper, how):
-    wrapped = await (await seal(keeper, **how)).wrap(ROOT)
-    first = await seal(keeper)
-    assert await first.unwrap(wrapped) == ROOT  # what is stored names its key
+async def test_other_mechanisms(kms, how):
+    wrapped = await (await seal(kms, **how)).wrap(ROOT)
+    first = await seal(kms)
+    assert await first.unwrap(wrapped) == ROOT  # The stored value names its key.
     assert not await first.is_current(wrapped)
     with pytest.raises(WrongSealKey):
         await first.unwrap(wrapped[:-1] + bytes([wrapped[-1] ^ 1]))
 
 
-async def test_nothing_is_wrapped_that_the_token_would_not_decrypt(keeper):
+async def test_nothing_is_wrapped_that_the_token_would_not_decrypt(kms):
     """SoftHSM has OAEP with SHA-1 only."""
     with pytest.raises(StoreError, match="does not decrypt"):
-        await (await seal(keeper, key_label="pair", rsa_oaep_hash="sha256")).wrap(ROOT)
+        await (await seal(kms, key_label="pair", rsa_oaep_hash="sha256")).wrap(ROOT)
 
 
-async def test_a_key_that_may_not_decrypt_is_refused(keeper):
+async def test_a_key_that_may_not_decrypt_is_refused(kms):
     with pytest.raises(StoreError, match="the key does not allow the operation 'decrypt'"):
-        await (await seal(keeper, key_label="encrypts")).wrap(ROOT)
+        await (await seal(kms, key_label="encrypts")).wrap(ROOT)
 
 
-async def test_a_wrong_pin_is_given_once(keeper):
-    """Tokens lock themselves after a few."""
-    one = await seal(keeper, pin="00000")
+async def test_a_wrong_pin_is_given_once(kms):
+    """HSM tokens lock after a few wrong PINs."""
+    hsm_seal = await seal(kms, pin="00000")
     for _ in range(2):
         with pytest.raises(StoreError, match="refuses the PIN, which is not tried again before a restart"):
-            await one.wrap(ROOT)
+            await hsm_seal.wrap(ROOT)
 
 
 @pytest.mark.parametrize(("changed", "problem"), [
@@ -110,6 +110,6 @@ async def test_a_wrong_pin_is_given_once(keeper):
     ({"key_id": "key 1"}, "non-hexadecimal"),
 ])  # fmt: skip
 def test_mistakes_are_named(changed, problem):
-    right = {"lib": MODULE, "token_label": "caveau", "pin": PIN, "key_label": "first"}
+    valid = {"lib": MODULE, "token_label": "caveau", "pin": PIN, "key_label": "first"}
     with pytest.raises(InvalidRequest, match=problem):
-        Pkcs11Seal.from_config(right | changed)
+        Pkcs11Seal.from_config(valid | changed)

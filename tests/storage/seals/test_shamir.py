@@ -1,4 +1,4 @@
-"""The Shamir seal wraps the root key under a key it is given, and tells when that is the wrong one."""
+"""The Shamir seal wraps the root key with the unseal key, and detects a wrong unseal key."""
 
 from __future__ import annotations
 

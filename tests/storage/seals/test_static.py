@@ -1,4 +1,4 @@
-"""A key beside the server: where it may lie, how it is written, and how it is replaced."""
+"""The static seal: key sources, key encodings and key rotation."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ KEY, OTHER = bytes(range(32)), bytes(range(1, 33))
 ROOT = b"r" * 32
 
 
-def seal(key: bytes = KEY, name: str = "2026", **more: str) -> StaticSeal:
-    return StaticSeal.from_config({"current_key_id": name, "current_key": key.hex()} | more)
+def seal(key: bytes = KEY, name: str = "2026", **overrides: str) -> StaticSeal:
+    return StaticSeal.from_config({"current_key_id": name, "current_key": key.hex()} | overrides)
 
 
 async def test_what_it_wraps_it_unwraps_and_nobody_else():
@@ -52,14 +52,14 @@ async def test_a_new_key_reads_what_the_previous_one_wrapped():
 def test_a_key_may_be_written_in_any_usual_way(content, tmp_path, monkeypatch):
     (tmp_path / "unseal.key").write_bytes(content)
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
-    places = [f"file://{tmp_path}/unseal.key", "credential://unseal.key"]
+    sources = [f"file://{tmp_path}/unseal.key", "credential://unseal.key"]
     if content != KEY:
         monkeypatch.setenv("UNSEAL_KEY", content.decode())
-        places += ["env://UNSEAL_KEY", content.decode()]
+        sources += ["env://UNSEAL_KEY", content.decode()]
     wrapped = asyncio.run(seal().wrap(ROOT))
-    for place in places:
-        found = StaticSeal.from_config({"current_key_id": "2026", "current_key": place})
-        assert asyncio.run(found.unwrap(wrapped)) == ROOT
+    for source in sources:
+        configured = StaticSeal.from_config({"current_key_id": "2026", "current_key": source})
+        assert asyncio.run(configured.unwrap(wrapped)) == ROOT
 
 
 async def test_the_environment_comes_before_the_configuration(monkeypatch):
@@ -71,8 +71,8 @@ async def test_the_environment_comes_before_the_configuration(monkeypatch):
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_a_key_file_made_in_powershell(encoding, tmp_path):
     (tmp_path / "unseal.key").write_bytes(f"{KEY.hex()}\r\n".encode(encoding))
-    found = StaticSeal.from_config({"current_key_id": "2026", "current_key": f"file://{tmp_path}/unseal.key"})
-    assert asyncio.run(found.unwrap(asyncio.run(seal().wrap(ROOT)))) == ROOT
+    configured = StaticSeal.from_config({"current_key_id": "2026", "current_key": f"file://{tmp_path}/unseal.key"})
+    assert asyncio.run(configured.unwrap(asyncio.run(seal().wrap(ROOT)))) == ROOT
 
 
 @pytest.mark.parametrize(("config", "problem"), [

@@ -1,4 +1,4 @@
-"""The transit engine of another server as the keeper of the key: a real one, and answers that go wrong."""
+"""The transit seal, tested against a real server and against malformed responses."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from .keepers import Keeper, answering, http_answer
 
 
 @pytest.fixture(scope="module")
-def keeper() -> Iterator[Keeper]:
-    with caveau_server() as server, answering(http_answer("200 OK", '{"data": {"pla', missing=40)) as cutting:
+def kms() -> Iterator[Keeper]:
+    with caveau_server() as server, answering(http_answer("200 OK", '{"data": {"pla', missing=40)) as truncating:
         client = hvac.Client(server.address, token=server.token)
         client.sys.enable_secrets_engine("transit")
         for name in ("unseal", "other"):
             client.secrets.transit.create_key(name)
-        ended = client.auth.token.create(policies=["default"])["auth"]["client_token"]
-        client.auth.token.revoke(ended)
+        revoked = client.auth.token.create(policies=["default"])["auth"]["client_token"]
+        client.auth.token.revoke(revoked)
         yield Keeper(
             seal="transit",
             config={
@@ -36,21 +36,21 @@ def keeper() -> Iterator[Keeper]:
             },
             other_key={},
             failures={
-                "answered 403: (?s:.*)permission denied": {"token": ended},
-                "the answer was cut short": {"address": f"http://{cutting}"},
+                "answered 403: (?s:.*)permission denied": {"token": revoked},
+                "the answer was cut short": {"address": f"http://{truncating}"},
                 "cannot be reached: .*refused": {"address": f"http://{NOWHERE}"},
             },
             renew=lambda: client.secrets.transit.rotate_key("unseal"),
-            secrets=(server.token, ended),
+            secrets=(server.token, revoked),
         )
         client.adapter.close()
 
 
 async def test_a_server_that_never_finishes_its_answer_does_not_hold_up_the_start(monkeypatch) -> None:
-    """Each byte comes in time, but there is no last one."""
+    """Each byte arrives within the read timeout, but the response never ends."""
     monkeypatch.setattr(vault_client, "_SECONDS", 0.3)
 
-    left = asyncio.Event()
+    disconnected = asyncio.Event()
 
     async def trickle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError):
@@ -59,22 +59,22 @@ async def test_a_server_that_never_finishes_its_answer_does_not_hold_up_the_star
                 await writer.drain()
                 await asyncio.sleep(0.05)
         writer.close()
-        left.set()
+        disconnected.set()
 
     async with await asyncio.start_server(trickle, "127.0.0.1", 0) as server:
         port = server.sockets[0].getsockname()[1]
-        one = transit.TransitSeal(f"http://127.0.0.1:{port}", "token", "unseal", "transit")
+        transit_seal = transit.TransitSeal(f"http://127.0.0.1:{port}", "token", "unseal", "transit")
         with pytest.raises(StoreError, match="cannot be reached: no complete answer"):
-            await asyncio.wait_for(one.unwrap(b"vault:v1:x"), 20)
-        await asyncio.wait_for(left.wait(), 20)
+            await asyncio.wait_for(transit_seal.unwrap(b"vault:v1:x"), 20)
+        await asyncio.wait_for(disconnected.wait(), 20)
 
 
 class TestTransit(Conformance):
-    async def test_a_token_that_may_only_encrypt_is_refused_at_once(self, keeper: Keeper) -> None:
-        """Otherwise people notice it when the server does not open after a restart."""
+    async def test_a_token_that_may_only_encrypt_is_refused_at_once(self, kms: Keeper) -> None:
+        """Otherwise operators would notice only when the server fails to unseal after a restart."""
 
-        def make() -> str:
-            client = hvac.Client(keeper.config["address"], token=keeper.config["token"])
+        def create_token() -> str:
+            client = hvac.Client(kms.config["address"], token=kms.config["token"])
             client.sys.create_or_update_policy(
                 "encrypts", 'path "transit/encrypt/unseal" { capabilities = ["update"] }'
             )
@@ -82,6 +82,6 @@ class TestTransit(Conformance):
             client.adapter.close()
             return token
 
-        one = await seal(keeper, token=await asyncio.to_thread(make))
+        transit_seal = await seal(kms, token=await asyncio.to_thread(create_token))
         with pytest.raises(StoreError, match="transit/decrypt/unseal answered 403"):
-            await one.wrap(ROOT)
+            await transit_seal.wrap(ROOT)

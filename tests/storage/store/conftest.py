@@ -25,5 +25,5 @@ def held(request: pytest.FixtureRequest) -> HeldStore:
 
 @pytest.fixture
 def flying(held: HeldStore, request: pytest.FixtureRequest) -> Store:
-    """A store on ``held``, with every way of reading that should make no difference."""
+    """A store on ``held``, in each of the read modes that must not affect the results."""
     return Store(held, ReversingCipher(), 0 if "no cache" in request.node.name else 1 << 20)

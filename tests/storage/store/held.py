@@ -1,4 +1,4 @@
-"""A physical store whose commits tests hold back, and what else the tests of ``Store`` have in common."""
+"""A physical store whose commits are held back by the test, and other helpers for the tests of ``Store``."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ T = TypeVar("T")
 
 
 class ReversingCipher:
-    """Encrypts by reversing, so that tests can read the ciphertext. Refuses what was stored under another key."""
+    """A cipher that reverses bytes, so that tests can read the ciphertext. It rejects values stored under another
+    key.
+    """
 
     def __init__(self) -> None:
         self.decrypted: list[str] = []
@@ -40,17 +42,17 @@ def _reversed(key: str, value: bytes) -> bytes:
 
 
 class HeldStore(InmemStore):
-    """A store whose commits stay in flight until told otherwise.
+    """A store whose commits stay in flight until the test completes or fails them.
 
-    ``early``: they can be read before they are durable, as where another thread writes them.
-    ``slow``: reads suspend, as where a network is in between.
+    With ``early``, commits are readable before they are durable, as when another thread writes them. With ``slow``,
+    reads suspend, as they do over a network.
     """
 
     def __init__(self, early: bool = False, slow: bool = False) -> None:
         super().__init__()
         self.early, self.slow = early, slow
         self.held: deque[tuple[Batch, asyncio.Future[None]]] = deque()
-        self.gates: dict[str, asyncio.Event] = {}  # reads of such a key or prefix arrive when it is set
+        self.gates: dict[str, asyncio.Event] = {}  # Reads of these keys or prefixes wait for the event.
 
     async def get(self, key: str) -> bytes | None:
         value = await super().get(key)
@@ -83,19 +85,19 @@ class HeldStore(InmemStore):
         done.set_result(None)
 
     def fail_all(self) -> None:
-        """Fail all commits in flight (only where they are not ``early``)."""
+        """Fail all commits in flight. Not supported with ``early``."""
         assert not self.early
         while self.held:
             self.held.popleft()[1].set_exception(StoreError("the disk is full"))
 
     async def land(self, count: int = 1) -> None:
-        """Make the oldest commits durable, and let those who wait for them run."""
+        """Make the oldest ``count`` commits durable, and let the waiting tasks run."""
         for _ in range(count):
             self.land_oldest()
         await settle()
 
     async def fail(self) -> None:
-        """Fail all commits in flight, and let those who wait for them run."""
+        """Fail all commits in flight, and let the waiting tasks run."""
         self.fail_all()
         await settle()
 
@@ -107,7 +109,10 @@ async def settle() -> None:
 
 
 async def write(store: Store, *, blindly: bool = False, **values: bytes | None) -> None:
-    """Store ``values``; ``blindly``: without a look at what they replace."""
+    """Write ``values`` in one transaction. ``__`` in a key stands for ``/``, and None deletes the key.
+
+    Each key is read first unless ``blindly`` is true.
+    """
     txn = store.begin()
     for key, value in values.items():
         key = key.replace("__", "/")
@@ -121,7 +126,7 @@ async def write(store: Store, *, blindly: bool = False, **values: bytes | None) 
 
 
 async def started(awaitable: Awaitable[T]) -> asyncio.Future[T]:
-    """Run something up to where it waits for its commit."""
+    """Start ``awaitable`` as a task, and let it run until it waits for a commit."""
     task = asyncio.ensure_future(awaitable)
     await settle()
     return task

@@ -1,4 +1,4 @@
-"""Commits that are in progress, that fail, and that tell others when they are durable."""
+"""Commits in flight, failed commits, and commit callbacks."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ async def test_transactions_build_on_what_is_in_flight(flying: Store, held: Held
         txn.put("n", b"%d" % (int(await txn.get("n") or b"0") + 1))
         txn.put(f"seen/{(await txn.get('n') or b'').decode()}", b"")
 
-    waits = [await started(flying.run(increment)) for _ in range(3)]
+    commit_tasks = [await started(flying.run(increment)) for _ in range(3)]
     assert len(held.held) == 3
     listed = flying.begin()
     assert await listed.list("seen/") == ["1", "2", "3"]
     await held.land(3)
-    await asyncio.gather(*waits)
+    await asyncio.gather(*commit_tasks)
     assert await flying.get("n") == b"3"
     assert await flying.list("seen/") == ["1", "2", "3"]
 
@@ -52,29 +52,29 @@ async def test_transactions_build_on_what_is_in_flight(flying: Store, held: Held
 async def test_conflict_with_a_commit_in_flight(flying: Store, held: HeldStore) -> None:
     txn = flying.begin()
     await txn.get("a")
-    wait = await started(write(flying, a=b"1"))
+    commit_task = await started(write(flying, a=b"1"))
     txn.put("b", b"")
     with pytest.raises(Conflict):
         await flying.commit(txn)
     await held.land()
-    await wait
+    await commit_task
 
 
 async def test_reading_transaction_waits_for_what_it_read(flying: Store, held: HeldStore) -> None:
-    wait = await started(write(flying, a=b"1"))
+    commit_task = await started(write(flying, a=b"1"))
     reader, lister, other = flying.begin(), flying.begin(), flying.begin()
     assert await reader.get("a") == b"1"
     assert await lister.list() == ["a"]
     assert await other.get("b") is None
-    answers = [await started(flying.commit(reader)), await started(flying.commit(lister))]
+    reader_tasks = [await started(flying.commit(reader)), await started(flying.commit(lister))]
     await flying.commit(other)
-    assert not any(answer.done() for answer in answers)
+    assert not any(reader_task.done() for reader_task in reader_tasks)
     await held.land()
-    await asyncio.gather(wait, *answers)
+    await asyncio.gather(commit_task, *reader_tasks)
 
 
 async def test_error_of_a_handler_waits_for_what_it_read(flying: Store, held: HeldStore) -> None:
-    """ "Already exists" must not be answered because of something that may never have existed."""
+    """An "already exists" error must not be caused by a write that may never become durable."""
 
     async def create(txn: Transaction) -> None:
         if await txn.get("a"):
@@ -111,9 +111,9 @@ async def test_abandoned_commit_is_still_stored(flying: Store, held: HeldStore) 
 async def test_failed_commit_takes_down_what_was_built_on_it(slow: bool) -> None:
     held = HeldStore(slow=slow)
     store = Store(held, ReversingCipher())
-    wait = await started(write(store, a=b"0", gone=b"0"))
+    commit_task = await started(write(store, a=b"0", gone=b"0"))
     await held.land()
-    await wait
+    await commit_task
     called: list[str] = []
 
     async def append(txn: Transaction) -> None:
@@ -121,17 +121,17 @@ async def test_failed_commit_takes_down_what_was_built_on_it(slow: bool) -> None
         txn.delete("gone")
         txn.on_commit(lambda: called.append("no"))
 
-    waits = [await started(store.run(append)) for _ in range(2)]
+    commit_tasks = [await started(store.run(append)) for _ in range(2)]
     open_txn, reader = store.begin(), store.begin()
     assert await open_txn.get("a") == b"0++"
     assert await reader.get("a") == b"0++"
-    answer = await started(store.commit(reader))
+    reader_task = await started(store.commit(reader))
     await held.fail()
-    for failed in waits:
+    for failed in commit_tasks:
         with pytest.raises(StoreError, match="disk is full"):
             await failed
     with pytest.raises(Conflict):
-        await answer
+        await reader_task
     open_txn.put("b", b"")
     with pytest.raises(Conflict):
         await store.commit(open_txn)
@@ -139,16 +139,18 @@ async def test_failed_commit_takes_down_what_was_built_on_it(slow: bool) -> None
     assert await store.get("a") == b"0"
     assert await store.list() == ["a", "gone"]
     assert not store._pending
-    again = await started(store.run(append))
+    retry = await started(store.run(append))
     await held.land()
-    await again
+    await retry
     assert await store.get("a") == b"0+"
     assert await store.list() == ["a"]
 
 
 async def test_commit_between_a_failure_and_its_notice() -> None:
-    """The physical store has failed a batch, and its callback has not run yet: what was read from
-    that batch must not be built on."""
+    """The physical store has failed a batch, but its callback has not run yet.
+
+    A transaction that read from that batch must not commit.
+    """
     held = HeldStore()
     store = Store(held, ReversingCipher())
     doomed = await started(write(store, a=b"1"))
@@ -167,19 +169,19 @@ async def test_reader_of_failed_data_runs_again() -> None:
     held = HeldStore()
     store = Store(held, ReversingCipher())
     doomed = await started(write(store, a=b"1"))
-    answer = await started(store.run(lambda txn: txn.get("a")))  # type: ignore[arg-type]
+    reader_task = await started(store.run(lambda txn: txn.get("a")))  # type: ignore[arg-type]
     await held.fail()
-    assert await answer is None
+    assert await reader_task is None
     with pytest.raises(StoreError):
         await doomed
 
 
 async def test_a_large_value_is_stored_together_with_the_others(flying: Store, held: HeldStore) -> None:
     large = bytes(range(256)) * 5000
-    wait = await started(write(flying, a=b"1", b=large, c=None))
+    commit_task = await started(write(flying, a=b"1", b=large, c=None))
     assert await flying.get("a") is None
     await held.land()
-    await wait
+    await commit_task
     assert [await flying.get(key) for key in "abc"] == [b"1", large, None]
 
 
@@ -228,24 +230,24 @@ async def test_callbacks_run_with_visibility_and_in_order(flying: Store, held: H
             txn.put(name, b"")
         txn.on_commit(lambda: seen.append(f"{name} {name in flying._pending}"))
 
-    waits = []
+    commit_tasks = []
     for name, store_it in (("a", True), ("nothing", False), ("b", True)):
-        waits.append(await started(flying.run(lambda t, n=name, s=store_it: change(t, n, s))))  # type: ignore[misc]
+        commit_tasks.append(await started(flying.run(lambda t, n=name, s=store_it: change(t, n, s))))  # type: ignore[misc]
     assert seen == []
     await held.land()
     assert seen == ["a False", "nothing False"]
     await held.land()
-    await asyncio.gather(*waits)
+    await asyncio.gather(*commit_tasks)
     assert seen == ["a False", "nothing False", "b False"]
 
 
 async def test_callback_that_fails_does_not_stop_the_others(store: Store) -> None:
-    problems: list[str] = []
-    asyncio.get_running_loop().set_exception_handler(lambda _, c: problems.append(str(c["exception"])))
+    errors: list[str] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, c: errors.append(str(c["exception"])))
     seen: list[int] = []
     txn = store.begin()
     txn.on_commit(lambda: 1 / 0)  # type: ignore[arg-type, return-value]
     txn.on_commit(lambda: seen.append(1))
     await store.commit(txn)
     assert seen == [1]
-    assert problems == ["division by zero"]
+    assert errors == ["division by zero"]

@@ -1,4 +1,4 @@
-"""Transactions that change what others have read, and how ``Store.run`` repeats them."""
+"""Conflicts between transactions, and how ``Store.run`` retries them."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ async def test_phantoms(store: Store, window: tuple[str], change: dict[str, byte
 
 
 async def test_reader_does_not_conflict(store: Store) -> None:
-    """What it saw was one state of the store; that is all a reader can ask."""
+    """A read-only transaction only needs to have seen one consistent state of the store."""
     txn = store.begin()
     await txn.get("a")
     await write(store, a=b"1")
@@ -120,7 +120,7 @@ async def test_history_is_bounded_even_for_a_transaction_that_never_ends(
         await store.commit(stuck)
 
 
-# Running again
+# Retries
 
 
 async def test_run_repeats_until_it_fits(store: Store) -> None:
@@ -137,7 +137,7 @@ async def test_run_repeats_until_it_fits(store: Store) -> None:
 async def test_run_gives_up(store: Store) -> None:
     runs = 0
 
-    async def unlucky(txn: Transaction) -> None:
+    async def conflicting(txn: Transaction) -> None:
         nonlocal runs
         runs += 1
         await txn.get("a")
@@ -145,15 +145,15 @@ async def test_run_gives_up(store: Store) -> None:
         txn.put("b", b"")
 
     with pytest.raises(Unavailable, match="after 7 attempts"):
-        await store.run(unlucky, attempts=7)
+        await store.run(conflicting, attempts=7)
     assert runs == 7
     assert not store._active
 
 
 async def extend(txn: Transaction, name: int) -> None:
-    """Like a request that creates something with a name that must be free."""
+    """Create an entry after checking that its name is unused, as a create request does."""
     assert f"{name}" not in await txn.list("names/")
-    await asyncio.sleep(0)  # as with any store that others use, too
+    await asyncio.sleep(0)  # Yield, as a read from a shared store would.
     txn.put(f"names/{name}", b"x")
 
 
@@ -171,7 +171,7 @@ async def test_a_transaction_within_another_does_not_wait_for_its_turn() -> None
         await store.run(extend, 50, name + 100)
 
     results = await asyncio.gather(*(store.run(both, 50, name) for name in range(8)), return_exceptions=True)
-    assert not [each for each in results if isinstance(each, Unavailable)]
+    assert not [result for result in results if isinstance(result, Unavailable)]
 
 
 async def test_waiting_for_a_turn_has_a_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -180,17 +180,17 @@ async def test_waiting_for_a_turn_has_a_time_limit(monkeypatch: pytest.MonkeyPat
     done = asyncio.Event()
     calls = [0, 0]
 
-    async def unlucky(txn: Transaction, which: int) -> None:
-        calls[which] += 1
-        if calls[which] <= 3:
+    async def conflicting(txn: Transaction, index: int) -> None:
+        calls[index] += 1
+        if calls[index] <= 3:
             raise Conflict
-        if which:
+        if index:
             done.set()
         else:  # it waits for the other one
             await done.wait()
 
     async with asyncio.timeout(30):
-        await asyncio.gather(store.run(unlucky, 50, 0), store.run(unlucky, 50, 1))
+        await asyncio.gather(store.run(conflicting, 50, 0), store.run(conflicting, 50, 1))
 
 
 async def test_run_stores_nothing_of_a_handler_that_fails(store: Store) -> None:

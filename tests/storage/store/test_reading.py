@@ -1,4 +1,4 @@
-"""What readers see of the cache and of changes: their own server's and those of others."""
+"""How readers see the cache, local commits, and changes made by other servers."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ async def test_overwriting_blindly_reads_nothing(physical: InmemStore, monkeypat
 
 async def test_a_put_of_a_new_key_reads_nothing(physical: InmemStore, monkeypatch: pytest.MonkeyPatch) -> None:
     store = Store(physical, ReversingCipher())
-    looked: list[str] = []
-    real = physical.get
+    read_keys: list[str] = []
+    real_get = physical.get
 
     async def get(key: str) -> bytes | None:
-        looked.append(key)
-        return await real(key)
+        read_keys.append(key)
+        return await real_get(key)
 
     monkeypatch.setattr(physical, "get", get)
     txn = store.begin()
     txn.put("a", b"1", new=True)
     await store.commit(txn)
-    assert looked == []
+    assert read_keys == []
     assert await store.get("a") == b"1"
 
 
@@ -90,37 +90,37 @@ async def test_invalidate_everything(store: Store, physical: InmemStore) -> None
 
 
 async def test_on_change_is_called_before_anyone_sees_the_change(flying: Store, held: HeldStore) -> None:
-    told: list[list[str]] = []
+    notified: list[list[str]] = []
     seen: list[tuple[str, list[list[str]]]] = []
-    flying.on_change = lambda keys: told.append([*(keys or ["all"])])
+    flying.on_change = lambda keys: notified.append([*(keys or ["all"])])
 
-    async def known(name: str, what: Awaitable[Any]) -> None:
-        await what
-        seen.append((name, told.copy()))
+    async def record_when_done(name: str, awaitable: Awaitable[Any]) -> None:
+        await awaitable
+        seen.append((name, notified.copy()))
 
-    commit = asyncio.ensure_future(known("commit", write(flying, blindly=True, a=b"1", b=b"2")))
+    commit = asyncio.ensure_future(record_when_done("commit", write(flying, blindly=True, a=b"1", b=b"2")))
     await settle()
     entry = asyncio.ensure_future(flying.stored("a"))
     await settle()
-    assert (told, seen, entry.done()) == ([], [], False)
+    assert (notified, seen, entry.done()) == ([], [], False)
     await held.land()
     await commit
     assert await entry == b"a\0001"
     assert seen == [("commit", [["a", "b"]])]
     flying.invalidate(["c"])
     flying.invalidate()
-    assert told[1:] == [["c"], ["all"]]
+    assert notified[1:] == [["c"], ["all"]]
 
 
 async def test_on_change_is_called_for_a_commit_that_may_have_failed(flying: Store, held: HeldStore) -> None:
-    told: list[str] = []
-    flying.on_change = lambda keys: told.extend(keys or ["all"])
+    notified: list[str] = []
+    flying.on_change = lambda keys: notified.extend(keys or ["all"])
     commit = asyncio.ensure_future(write(flying, blindly=True, a=b"1"))
     await settle()
     held.held.popleft()[1].set_exception(StoreError("the connection broke"))
     with pytest.raises(StoreError):
         await commit
-    assert told == ["a"]
+    assert notified == ["a"]
 
 
 async def test_invalidate_while_reading() -> None:
@@ -170,9 +170,9 @@ async def test_readers_wait_for_a_commit_that_overwrites_an_unread_key(flying: S
     await InmemStore.commit(held, {"a": b"a\0001", "f/gone": b"f/gone\0"})
     first = await started(write(flying, blindly=True, a=b"2", f__gone=None, f__new=b""))
     read, names = await started(flying.get("a")), await started(flying.list("f/"))
-    inside = flying.begin()
-    assert await inside.get("a") == b"2"
-    assert await inside.list("f/") == ["new"]
+    in_txn = flying.begin()
+    assert await in_txn.get("a") == b"2"
+    assert await in_txn.list("f/") == ["new"]
     second = await started(write(flying, blindly=True, a=b"3"))
     assert not read.done()
     assert not names.done()
@@ -192,10 +192,10 @@ async def test_waiting_readers_see_the_old_value_if_the_commit_fails() -> None:
     lost = await started(write(store, blindly=True, a=b"2", f__x=None, f__new=b""))
     reads = [await started(store.get("a")), await started(store.list("f/"))]
     held.gates["f/"] = asyncio.Event()
-    inside = await started(store.begin().list("f/"))
+    in_txn = await started(store.begin().list("f/"))
     await held.fail()
     held.gates["f/"].set()
-    assert await asyncio.gather(*reads, inside) == [b"1", ["x"], ["x"]]
+    assert await asyncio.gather(*reads, in_txn) == [b"1", ["x"], ["x"]]
     with pytest.raises(StoreError):
         await lost
 
@@ -216,7 +216,7 @@ async def test_a_listing_in_progress_waits_for_a_commit_that_deletes_an_unread_k
 
 
 class Ahead(InmemStore):
-    """Reads ahead once ``gate`` is open; what it has been asked for is in ``asked``."""
+    """A store whose ``read_ahead`` waits until ``gate`` is set, and records the keys in ``requested``."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -226,9 +226,9 @@ class Ahead(InmemStore):
 
     async def read_ahead(self, keys: Sequence[str]) -> dict[str, bytes]:
         self.asked += keys
-        found = {key: value for key in keys if (value := await self.get(key)) is not None}
+        values = {key: value for key in keys if (value := await self.get(key)) is not None}
         await self.gate.wait()
-        return found
+        return values
 
 
 async def test_keys_that_were_read_ahead_are_in_the_cache() -> None:

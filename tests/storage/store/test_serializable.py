@@ -1,4 +1,4 @@
-"""Random transactions at the same time: their result is that of running them one after another."""
+"""Random concurrent transactions have the same result as running them serially."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Program = list[tuple[Any, ...]]
 
 
 class Programs:
-    """Programs that run in transactions on one store, all at the same time."""
+    """Runs programs concurrently, each in a transaction on the same store."""
 
     def __init__(self, store: Store, programs: list[Program]) -> None:
         self._store = store
@@ -53,18 +53,18 @@ class Programs:
         await self._store.run(handler)
 
     async def one_after_another(self) -> InmemStore:
-        """Run the committed programs again, on a store without transactions. They must read the same as before."""
+        """Replay the committed programs serially on a plain store, and assert that they read the same values."""
         model = InmemStore()
         for number, seen in self.committed:
-            again: list[object] = []
+            replayed: list[object] = []
             for kind, *args in self._programs[number]:
                 if kind == "put":
-                    await model.commit({args[0]: f"{number} {again}".encode()})
+                    await model.commit({args[0]: f"{number} {replayed}".encode()})
                 elif kind == "delete":
                     await model.commit({args[0]: None})
                 elif kind != "pause":
-                    again.append(await getattr(model, kind)(*args))
-            assert again == seen
+                    replayed.append(await getattr(model, kind)(*args))
+            assert replayed == seen
         return model
 
 
@@ -76,9 +76,10 @@ class Programs:
     disk=st.lists(st.sampled_from(["land", "wait", "fail"]), max_size=30),
 )
 def test_serializable(programs: list[Program], physical: str, cache: int, disk: list[str]) -> None:
-    """The result is that of the order in which the transactions committed, even if commits fail. Readers see exactly
-    the transactions that are durable at that moment. ``disk``: what happens to commits, one turn of the loop after the
-    other."""
+    """The result matches the commit order, even if commits fail, and readers see exactly the durable transactions.
+
+    ``disk`` specifies what happens to pending commits in each iteration of the event loop.
+    """
     asyncio.run(_serializable(programs, HeldStore("early" in physical, "slow" in physical), cache, disk))
 
 
@@ -111,7 +112,7 @@ async def _serializable(programs: list[Program], held: HeldStore, cache: int, di
 
 
 async def _check_readers(store: Store, durable: InmemStore) -> None:
-    """Readers see what is in ``durable``, or wait for a commit that overwrites something without having read it."""
+    """Assert that each read returns what is in ``durable``, unless it waits for a commit with a blind write."""
     for key in KEYS:
         if (value := _at_once(store.get(key))) is not MISSING:
             assert value == await durable.get(key)
@@ -121,7 +122,7 @@ async def _check_readers(store: Store, durable: InmemStore) -> None:
 
 
 def _at_once(read: Coroutine[Any, Any, object]) -> object:
-    """The result of a read, or MISSING if it has to wait."""
+    """Return the result of a read, or MISSING if it would suspend."""
     try:
         read.send(None)
     except StopIteration as end:

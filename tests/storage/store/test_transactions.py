@@ -71,7 +71,7 @@ async def test_reads_are_repeatable(store: Store) -> None:
 
 
 async def test_a_transaction_never_sees_half_of_another_commit(store: Store) -> None:
-    """A handler that would see half of another's commit is stopped at once."""
+    """A handler that would see part of another commit gets a Conflict immediately."""
     await write(store, a=b"1", b=b"1")
     txn = store.begin()
     await txn.get("a")
@@ -121,7 +121,7 @@ async def test_store_itself_is_read_only(store: Store) -> None:
 
 
 async def test_keys_must_be_text(store: Store) -> None:
-    """A lone surrogate would fail the whole group it is written with."""
+    """A lone surrogate would fail the whole group commit that contains it."""
     txn = store.begin()
     for bad in (lambda: txn.put("\ud800", b""), lambda: txn.delete("\ud800")):
         with pytest.raises(InvalidRequest, match="UTF-8"):

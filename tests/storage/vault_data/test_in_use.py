@@ -1,4 +1,4 @@
-"""A server that still runs is found, and what it has written is not taken for all that it will write."""
+"""A source server that is still running is detected, so that incomplete data is not migrated."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from caveau.storage.vault_data import Copy, Files, Unreadable, open_copy
 
 @pytest.fixture
 def data(tmp_path: Path) -> Path:
-    """A folder of ``storage "file"``."""
+    """A data directory of ``storage "file"``."""
     folder = tmp_path / "data"
     (folder / "core").mkdir(parents=True)
     entry = folder / "core" / "_keyring"
     entry.write_text(json.dumps({"Value": b64encode(b"one").decode()}))
-    for place in (entry, folder / "core", folder):
-        os.utime(place, (1_750_000_000, 1_750_000_000))
+    for path in (entry, folder / "core", folder):
+        os.utime(path, (1_750_000_000, 1_750_000_000))
     return folder
 
 
 @pytest.fixture
 def copy() -> Iterator[Copy]:
-    with open_copy(()) as made:
-        yield made
+    with open_copy(()) as opened:
+        yield opened
 
 
 def test_the_date_of_the_last_write(data: Path, copy: Copy) -> None:
@@ -44,8 +44,8 @@ def test_the_date_of_the_last_write(data: Path, copy: Copy) -> None:
 @pytest.mark.parametrize("flag", [["-config=server.hcl"], ["--config", "."]])
 def test_a_running_server_is_named(data: Path, copy: Copy, tmp_path: Path, flag: list[str]) -> None:
     (tmp_path / "server.hcl").write_text('storage "file" {\n  path = "data"\n}\n')
-    waits = [sys.executable, "-c", "print(flush=True); input()", "server", *flag]
-    with subprocess.Popen(waits, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=tmp_path) as server:
+    command = [sys.executable, "-c", "print(flush=True); input()", "server", *flag]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=tmp_path) as server:
         assert server.stdout is not None
         server.stdout.readline()
         with pytest.raises(Unreadable, match=f"process {server.pid} is a server that uses .*: stop the old server"):
@@ -57,11 +57,11 @@ def test_a_running_server_is_named(data: Path, copy: Copy, tmp_path: Path, flag:
 def test_changes_while_it_is_read(data: Path, copy: Copy, monkeypatch: pytest.MonkeyPatch) -> None:
     fill = Copy.fill
 
-    def changed(self: Copy, *arguments: Any) -> int:
-        done = fill(self, *arguments)
+    def fill_then_modify(self: Copy, *arguments: Any) -> int:
+        count = fill(self, *arguments)
         (data / "core" / "_late").touch()
-        return done
+        return count
 
-    monkeypatch.setattr(Copy, "fill", changed)
+    monkeypatch.setattr(Copy, "fill", fill_then_modify)
     with pytest.raises(Unreadable, match="was changed while it was read: stop the old server"):
         Files(data).fill(copy, lambda _: None)
