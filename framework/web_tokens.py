@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from pybase64 import b64decode
 
-from .base64text import for_url
 from .records import dataclass
 
 if TYPE_CHECKING:
     from jwt import PyJWS
 
 _MAX_TOKEN_LENGTH = 64 << 10  # characters
+_TO_STANDARD_BASE64 = bytes.maketrans(b"-_", b"+/")
 _MALFORMED = "it is not valid base64 and JSON, or a claim is not valid Unicode"
 
 
@@ -38,7 +38,6 @@ class Jws:
         from jwt import PyJWTError
 
         try:
-            compact = _with_canonical_signature(compact)
             decoded = _decoder().decode_complete(compact, options={"verify_signature": False})
             # PyJWT's JSON parser accepts NaN and lone surrogates, which cannot be stored or logged.
             header = orjson.loads(json.dumps(decoded["header"]))
@@ -105,25 +104,25 @@ def key_from_jwk(jwk: Mapping[str, Any]) -> Any:
         raise ValueError("the JSON Web Key is not supported") from None
 
 
-def _with_canonical_signature(compact: str) -> str:
-    """Re-encode the signature as unpadded base64url. Raises ValueError.
-
-    Vault ignores the unused bits of the last base64 character, and PyJWT requires them to be zero. The signed segments
-    stay exactly as they were sent.
-    """
-    signed, _, signature = compact.rpartition(".")
-    return f"{signed}.{for_url(b64decode(signature + '=' * (-len(signature) % 4), b'-_', True))}"
-
-
 @cache
 def _decoder() -> PyJWS:
-    """Create PyJWT's JWS decoder, without the two checks that are stricter than Vault's."""
+    """Create PyJWT's JWS decoder, without the checks that would reject tokens which clients send."""
     from jwt import PyJWS
 
     class Decoder(PyJWS):
         def _validate_headers(self, headers: dict[str, Any], *, encoding: bool = False) -> None:
             """Skip PyJWT's checks of ``kid`` and ``crit``: Vault accepts ``"kid": null``, and ``WebToken.parse``
             rejects every ``crit``. If PyJWT renames this undocumented method, the decoder only becomes stricter."""
+
+        @staticmethod
+        def _decode_base64url_segment(segment: bytes, name: str) -> bytes:
+            """Decode either base64 alphabet, with or without padding, and ignore unused bits. Raises ValueError.
+
+            Scripts that sign tokens with ``base64`` and ``openssl`` send these forms. The signature still covers the
+            segments exactly as they were sent. PyJWT's version of this undocumented method checks each character in
+            Python, once for each candidate key, which lets a caller without a token use milliseconds of CPU time.
+            """
+            return b64decode(segment.translate(_TO_STANDARD_BASE64) + b"=" * (-len(segment) % 4), validate=True)
 
     decoder = Decoder()
     for name in decoder.get_algorithms():

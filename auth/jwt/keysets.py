@@ -96,7 +96,7 @@ class KeySet:
         """Return whether a cached key verifies the signature, using a thread if verification is slow.
 
         RSA verification is faster than a thread handoff, so it runs inline unless the token is long: PyJWT decodes the
-        token again for each key, which takes milliseconds at the maximum size.
+        token again for each key.
         """
         if token.header["alg"].startswith(("RS", "PS")) and len(token.compact) <= _MAX_INLINE_TOKEN_LENGTH:
             return self._knows(token)

@@ -6,7 +6,7 @@ import hmac
 import string
 import subprocess
 import sys
-from base64 import urlsafe_b64encode
+from base64 import b64encode, urlsafe_b64encode
 
 import pytest
 from caveau.framework.web_tokens import WebToken
@@ -47,6 +47,17 @@ def test_padding_is_accepted():
     text = sign(padded=True)
     assert "=." in text
     assert is_valid(text)
+
+
+@pytest.mark.parametrize("claims", [b64encode(b'{"n":"???>>>???"}').decode(), "e31", "eyAgfQ="])
+def test_non_canonical_base64_is_accepted_and_verified_as_it_was_sent(claims):
+    signed = f"{b64encode(RS256.encode()).decode()}.{claims}"
+    signature = b64encode(RSA.sign(signed.encode(), padding.PKCS1v15(), hashes.SHA256())).decode()
+    assert is_valid(f"{signed}.{signature}")
+
+
+def test_another_encoding_of_the_signed_claims_does_not_verify():
+    assert not is_valid(sign(claims="{}").replace(".e30.", ".e31."))
 
 
 def test_unused_bits_of_the_signature_are_ignored():
