@@ -17,6 +17,17 @@ SHOWN: Final = {number: name for name, number in LEVELS.items()} | {logging.CRIT
 _ALSO = {"": "info", "notice": "info", "warning": "warn", "err": "error"}
 _ROOT = logging.getLogger("caveau")
 _PREFIXES = ("caveau.server.", "caveau.")
+_ALIASES: Final = {
+    "engines.pki.status": "engines.pki.crl_store",
+    "engines.pki.verifier": "engines.pki.csr_parser",
+    "plugins.guest": "plugins.instance",
+    "storage.raft.durable": "storage.raft.node_storage",
+    "storage.raft.machine": "storage.raft.state_machine.sqlite",
+    "storage.raft.tls": "storage.raft.transport.tls",
+    "storage.raft.transfers": "storage.raft.consensus.install_snapshot",
+    "storage.raft.wal": "storage.raft.log.wal",
+}
+"""Logger names of earlier releases, which operators' scripts may still use, and the modules that replaced them."""
 
 _base = [logging.INFO]
 _single: dict[str, int] = {}  # by Python logger name
@@ -143,7 +154,9 @@ def _names() -> list[str]:
 
 
 def _find(name: str) -> str:
-    """Return the Python name of the logger with this display name. Raises KeyError if there is none."""
+    """Return the Python name of the logger with this display name or alias. Raises KeyError if there is none."""
+    if name in _ALIASES:
+        return f"{_ROOT.name}.{_ALIASES[name]}"
     return {shown_name(logger_name): logger_name for logger_name in _names()}[name]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import importlib
 import json
 import logging
 
@@ -41,6 +42,17 @@ async def test_levels_of_loggers(server):
     await server.call("delete", "sys/loggers/core")
     await server.call("delete", "sys/loggers")
     assert set((await levels(server)).values()) == {"info"}
+
+
+async def test_logger_names_of_earlier_releases_still_work(server):
+    raft_names = [f"storage.raft.{name}" for name in ("durable", "machine", "tls", "transfers", "wal")]
+    for name in ("engines.pki.status", "engines.pki.verifier", "plugins.guest", *raft_names):
+        module = importlib.import_module(f"caveau.{log_levels._ALIASES[name]}")
+        await server.call("update", f"sys/loggers/{name}", {"level": "trace"})
+        assert await levels(server, f"sys/loggers/{name}") == {name: "trace"}
+        assert log_levels.level_of(module.__name__) == log_levels.TRACE
+        await server.call("delete", f"sys/loggers/{name}")
+        assert log_levels.level_of(module.__name__) == logging.INFO
 
 
 @pytest.mark.parametrize(
