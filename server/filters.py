@@ -34,8 +34,12 @@ FIELDS: Final = {
 }
 _LONGEST: Final = 4096
 _DEEPEST: Final = 50
-_UNTRUSTED_REGEX_MEMORY_BYTES: Final = 256 << 10  # for each pattern; this also limits the time to compile it
-_UNTRUSTED_REGEX_INSTRUCTIONS: Final = 2000  # for all patterns of an expression together
+_UNTRUSTED_REGEX_MEMORY_BYTES: Final = 256 << 10  # for each pattern
+# These two are for all patterns of an expression together. The length bounds the time to parse them, which RE2's memory
+# limit does not: a case-insensitive Unicode class takes almost a millisecond. The instructions bound the time to match.
+_UNTRUSTED_REGEX_LENGTH: Final = 256
+_UNTRUSTED_REGEX_INSTRUCTIONS: Final = 300
+_REGEX_TOO_LARGE: Final = "invalid regular expression: the patterns of this filter are too large"
 _TOKEN: Final = re.compile(r'\s*(?:(==|!=|\(|\))|"((?:[^"\\]|\\.)*)"|`([^`]*)`|([\w./*+@:$-]+))')
 _WORDS: Final = frozenset({"and", "or", "not", "in", "contains", "matches", "is", "empty"})
 
@@ -140,7 +144,7 @@ class _Parser:
         self, text: str, fields: Mapping[str, str], untrusted: bool, on_legacy_pattern: LegacyPatternHandler | None
     ) -> None:
         self._fields, self._untrusted, self._on_legacy_pattern = fields, untrusted, on_legacy_pattern
-        self._regex_instructions = 0
+        self._regex_length = self._regex_instructions = 0
         self._is_negated = False  # whether an odd number of `not` operators encloses the current position
         self._tokens: list[tuple[str, bool]] = []  # text, and whether it is quoted
         self._next = self._depth = 0
@@ -241,6 +245,9 @@ class _Parser:
 
     def _regex_test(self, pointer: tuple[str, ...], pattern: str, negated: bool) -> Test:
         """Compile the test for ``matches``. ``negated`` is true for ``not matches``; the caller inverts the result."""
+        self._regex_length += len(pattern)
+        if self._untrusted and self._regex_length > _UNTRUSTED_REGEX_LENGTH:
+            raise InvalidRequest(_REGEX_TOO_LARGE)
         try:
             regex = Regex(pattern, _UNTRUSTED_REGEX_MEMORY_BYTES if self._untrusted else DEFAULT_MAX_MEMORY_BYTES)
         except RegexError as error:
@@ -253,7 +260,7 @@ class _Parser:
             return lambda _: assumed_result
         self._regex_instructions += regex.program_size
         if self._untrusted and self._regex_instructions > _UNTRUSTED_REGEX_INSTRUCTIONS:
-            raise InvalidRequest("invalid regular expression: the patterns of this filter are too large")
+            raise InvalidRequest(_REGEX_TOO_LARGE)
         return lambda entry: regex.matches(_text(_at(entry, pointer)))
 
     def selector(self, text: str) -> tuple[str, ...]:

@@ -238,6 +238,8 @@ async def test_a_filter_selects_events(server, path_test):
         ("kv*", {"json": "true", "filter": "operation matches `(?=a)`"}, "invalid regular expression"),
         ("kv*", {"json": "true", "filter": r"operation matches `\pL{1000}`"}, "too large"),
         ("kv*", {"json": "true", "filter": " or ".join(["operation matches `a{900}`"] * 3)}, "too large"),
+        ("kv*", {"json": "true", "filter": " or ".join([f"operation matches `{'a{0}' * 40}`"] * 2)}, "too large"),
+        ("kv*", {"json": "true", "filter": "operation matches `[ab]{400}`"}, "too large"),
         ("kv*", {"json": "true", "filter": "password == x"}, "is not a selector; use data_path"),
         ("kv*", {"json": "true", "namespaces": ["a"] * 101}, "more than 100"),
         ("", {"json": "true"}, "did not specify eventType"),
