@@ -127,18 +127,25 @@ class Regex:
         return parts
 
 
+class LegacyRegex(Regex):
+    """A pattern that only Python's ``re`` accepts. It can backtrack, so the server must not use this class."""
+
+    def __init__(self, compiled: re.Pattern[str]) -> None:
+        self._compiled, self._pattern = compiled, compiled.pattern
+
+
 def _searchable(text: str) -> str:
     """Replace each invalid byte with U+FFFD, which is how Go matches it. Indexes into ``text`` stay valid."""
     return text if text.isascii() else _SURROGATE.sub("\ufffd", text)
 
 
-def compile_legacy(pattern: str) -> re.Pattern[str] | None:
+def compile_legacy(pattern: str, flags: int = 0) -> re.Pattern[str] | None:
     """Compile a pattern in Python's syntax, which earlier releases accepted. Returns None if it is invalid there too.
 
     This distinguishes an existing setting that RE2 rejects from a typing error. Never match the result against text
     that a client controls.
     """
     try:
-        return re.compile(pattern)
+        return re.compile(pattern, flags)
     except (re.error, RecursionError, OverflowError):
         return None

@@ -11,13 +11,14 @@ from typing import Any
 
 from ...framework.go_dates import formatted
 from ...framework.gotemplate import TemplateError
-from ...framework.regex import Regex, RegexError
+from ...framework.regex import LegacyRegex, Regex, RegexError, compile_legacy
 from . import go_strings
 from .go_strings import to_bytes
 from .values import FunctionTable
 
 _UNICODE_WORD = re.compile(r"\w(?:\w|(?<=[^\W\d_])[.:'’](?=[^\W\d_])|(?<=\d)[.,;'](?=\d))*")
 """A word as Unicode defines it (UAX 29): ``db.password`` is a single word."""
+_PATTERN_TOKEN = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\\\]])*\]|\$", re.DOTALL)  # an escape, a character class or $
 _LETTER = re.compile(r"[^\W\d_]")
 
 
@@ -56,7 +57,18 @@ def compile_regex(pattern: str) -> Regex:
     try:
         return Regex(pattern)
     except RegexError as error:
-        raise TemplateError(f"invalid regular expression: {error}") from None
+        # Earlier releases accepted lookaround and backreferences, and existing templates must keep rendering. Python
+        # would misread a POSIX class such as [[:alpha:]], so such a pattern fails instead of rendering a wrong secret.
+        legacy_pattern = None if re.search(r"\[:\^?\w+:\]", pattern) else compile_legacy(_to_python(pattern), re.ASCII)
+        if legacy_pattern is None:
+            raise TemplateError(f"invalid regular expression: {error}") from None
+        return LegacyRegex(legacy_pattern)
+
+
+def _to_python(pattern: str) -> str:
+    """Translate the anchors for the end of the text. Python's ``$`` also matches before a final newline."""
+    anchors = (r"\z",) if re.match(r"\(\?[a-zA-Z]*m", pattern) else (r"\z", "$")
+    return _PATTERN_TOKEN.sub(lambda token: r"\Z" if token[0] in anchors else token[0], pattern)
 
 
 def regex_match(pattern: str, text: str) -> bool:

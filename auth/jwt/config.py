@@ -110,6 +110,7 @@ class Configured(ShownConfig[Config]):
             warnings.append(f"provider_config has settings without effect for {provider}: {', '.join(ignored)[:200]}")
         keys = KeySet(config, self.clock, server_credentials=self.context.server_credentials, files=self.context.files)
         try:
+            keys.product.check_new_config()
             await keys.fetch()
         except Unreachable as error:
             source = "oidc discovery URL" if config.oidc_discovery_url else "jwks URL"

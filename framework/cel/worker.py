@@ -196,6 +196,9 @@ def _plain(value: Any) -> Any:
     return base64.b64encode(value).decode() if isinstance(value, bytes | bytearray) else value
 
 
+_REPLACEMENT_ESCAPE = re.compile(r"(?s)\\(?:[0-3][0-7]{2}|(?P<number>[1-9][0-9]|[0-9])|g<(?P<name>\w+)>|.?)")
+
+
 @lru_cache(1)
 def _regex_module() -> Any:
     """Load ``framework/regex.py`` by its file name. Importing it as part of its package would load the framework."""
@@ -209,17 +212,33 @@ def _regex_module() -> Any:
 
 def _regex_replace(text: str, pattern: str, replacement: str) -> str:
     """Replace all matches of ``pattern``. In CEL, a replacement refers to a group as ``\\1``, and ``$`` is literal."""
+    regex_module = _regex_module()
+    try:
+        regex = regex_module.Regex(pattern)
+    except regex_module.RegexError:
+        # Stored roles may use Python's syntax, such as lookahead. This process's CPU limit bounds the backtracking.
+        if (legacy_pattern := regex_module.compile_legacy(pattern)) is None:
+            raise
+        return str(legacy_pattern.sub(replacement, text))
 
     def expand(match: Any) -> str:
         def substitute(escape: re.Match[str]) -> str:
-            group: str | None = "\\" if escape[1] else match.group(escape[2] or escape[3] or "")
-            if group is None:
-                raise ValueError("the replacement has an invalid escape sequence, or refers to an unknown group")
-            return group
+            if escape["number"] or escape["name"]:
+                group: str | None = match.group(escape["number"] or escape["name"])
+                if group is None and len(escape["number"] or "") == 2:  # in CEL, \10 is the first group and a zero
+                    group = match.group(escape["number"][0])
+                    group = None if group is None else group + escape["number"][1]
+                if group is None:
+                    raise ValueError("the replacement refers to an unknown group")
+                return group
+            try:
+                return re.sub("", escape[0], "")  # decodes \n, \\ or \101, and leaves \. as it is
+            except re.error:
+                raise ValueError("the replacement has an invalid escape sequence") from None
 
-        return re.sub(r"\\(?:(\\)|([0-9])|g<(\w+)>)?", substitute, replacement)
+        return _REPLACEMENT_ESCAPE.sub(substitute, replacement)
 
-    return str(_regex_module().Regex(pattern).replace_all(text, expand))
+    return str(regex.replace_all(text, expand))
 
 
 def _function(name: str, result: Any, *overloads: tuple[Any, ...], work: Any) -> Any:

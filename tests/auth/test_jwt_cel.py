@@ -60,9 +60,21 @@ async def test_a_program_decides_about_the_token(server):
 async def test_regex_replace_follows_go(server):
     auth = await decide(server, r"pb.Auth{policies: [regex.replace(claims.sub, '([[:alpha:]]*)', r'of-\1')]}")
     assert auth["policies"] == ("default", "of-ann")
-    for arguments in ("'(?=a)', 'x'", r"'a', r'\1'"):
-        with pytest.raises(InvalidRequest, match=r"no lookaround|unknown group"):
+    for arguments in ("'(a', 'x'", r"'a', r'\1'", r"'a', r'\q'"):
+        with pytest.raises(InvalidRequest, match=r"missing \)|unknown group|invalid escape"):
             await decide(server, f"pb.Auth{{policies: [regex.replace(claims.sub, {arguments})]}}")
+
+
+async def test_regex_replace_accepts_the_patterns_and_escapes_of_earlier_releases(server):
+    calls = {
+        r"'a', r'\t\n\\\.\101'": "\t\n\\\\.Ann",
+        r"'" + "()" * 9 + r"(a)', r'\10\10'": "aann",
+        r"'(a)', r'\10'": "a0nn",
+        r"'(n)(?!n)', r'-\1'": "an-n",
+    }
+    metadata = ", ".join(f"'{index}': regex.replace(claims.sub, {call})" for index, call in enumerate(calls))
+    auth = await decide(server, f"pb.Auth{{metadata: {{{metadata}}}}}")
+    assert [auth["metadata"][str(index)] for index in range(len(calls))] == list(calls.values())
 
 
 async def test_a_renewal_obeys_the_lifetimes_of_the_program(server):

@@ -195,14 +195,15 @@ async def test_users_of_okta_with_too_many_groups_for_a_token(server, okta):
     assert "api_token" not in (await server.call("read", AT + "config")).data["provider_config"]
 
 
-async def test_a_stored_groups_filter_that_re2_rejects_denies_logins_until_it_is_rewritten(server, monkeypatch):
+async def test_a_stored_groups_filter_that_re2_rejects_keeps_its_meaning(server, monkeypatch):
     with monkeypatch.context() as earlier_release:
-        earlier_release.setattr("caveau.auth.jwt.products.okta.Regex", lambda pattern: None)
+        earlier_release.setattr("caveau.auth.jwt.products.okta.Okta.check_new_config", lambda self: None)
         await configure(server, {"provider": "okta", "groups_filter": "^(?!ops)"})
     await server.seal()
     await server.unseal()
     with pytest.raises(InvalidRequest, match=r"groups_filter: .*no lookaround"):
-        await login(server, token(teams=["ops", "all"]))
+        await configure(server, {"provider": "okta", "groups_filter": "^(?!dev)"})
+    assert set((await login(server, token(teams=["ops", "all"])))["identity_policies"]) == {"all"}
     assert (await server.call("read", AT + "config")).data["provider_config"]["groups_filter"] == "^(?!ops)"
     await configure(server, {"provider": "okta", "groups_filter": "^[[:alpha:]]l"})
     assert set((await login(server, token(teams=["ops", "all"])))["identity_policies"]) == {"all"}

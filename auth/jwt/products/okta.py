@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import urlsplit
 
 from ....framework import Field
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
-from ....framework.regex import Regex, RegexError
+from ....framework.regex import Regex, RegexError, compile_legacy
 from ....framework.server_files import ServerFiles
 from ....framework.wire import LINE
 from ...okta.api import ApiError, Refused
@@ -45,13 +45,26 @@ class Okta(Product):
         # This host receives the API token.
         if options.fetch_groups and not (org_url.scheme == "https" and org_url.hostname):
             raise InvalidRequest("invalid provider_config: fetch_groups needs an org_url that begins with https://")
-        # A stored filter that RE2 rejects makes logins fail until it is rewritten. Keeping all groups would grant more
-        # policies, and dropping all of them would skip the deny rules and MFA requirements of groups.
-        try:
-            self._groups_filter = Regex(options.groups_filter) if options.groups_filter else None
-        except RegexError as error:
-            raise InvalidRequest(f"invalid provider_config: groups_filter: {error}") from None
+        self._filter_problem = ""
+        self._group_matches: Callable[[str], object] = lambda group: True
+        if options.groups_filter:
+            self._compile_filter(options.groups_filter)
         self._api = Api(self.client, f"https://{org_url.netloc}", options.api_token)
+
+    def _compile_filter(self, pattern: str) -> None:
+        try:
+            self._group_matches = Regex(pattern).matches
+        except RegexError as error:
+            self._filter_problem = f"invalid provider_config: groups_filter: {error}"
+            # A stored filter in Python's syntax keeps its meaning, or an upgrade would lock out all users of the mount.
+            # It only sees group names from Okta, after the token's signature has been verified.
+            if (legacy_pattern := compile_legacy(pattern)) is None:
+                raise InvalidRequest(self._filter_problem) from None
+            self._group_matches = legacy_pattern.search
+
+    def check_new_config(self) -> None:
+        if self._filter_problem:
+            raise InvalidRequest(self._filter_problem)
 
     async def complete(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
         if not role.groups_claim:
@@ -62,8 +75,7 @@ class Okta(Product):
             groups = await self._groups(claims, role)
         elif not (self.given.groups_filter and isinstance(groups, list)):
             return claims
-        if self._groups_filter is not None:
-            groups = [group for group in groups if not isinstance(group, str) or self._groups_filter.matches(group)]
+        groups = [group for group in groups if not isinstance(group, str) or self._group_matches(group)]
         return with_groups(claims, role, groups)
 
     async def _groups(self, claims: Claims, role: Role) -> list[str]:

@@ -45,6 +45,9 @@ class Product:
         self.files = files
         self.client = HttpClient(trusted)
 
+    def check_new_config(self) -> None:
+        """Raise InvalidRequest for a setting that is only supported because an earlier release may have stored it."""
+
     async def close(self) -> None:
         await self.client.close()
 
