@@ -1,4 +1,4 @@
-"""A new server, which can be restarted: what it stores counts, not what it remembers."""
+"""A new server that tests can restart, so that they check what is stored rather than what is cached."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from caveau.tests.server.harness import Server
 
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
-    made = await Server().start()
-    yield made
-    await made.core.stop()
+    server = await Server().start()
+    yield server
+    await server.core.stop()
 
 
 async def restart(server: Server) -> None:

@@ -1,4 +1,4 @@
-"""Small data of an old server, as its store has it: encrypted entries that are opened by unseal keys."""
+"""Builds a small store of a migration source: encrypted entries, and the unseal keys that decrypt them."""
 
 from __future__ import annotations
 
@@ -19,12 +19,15 @@ from caveau.tests.adopting import Entries, protobuf, varint
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 Value = bytes | Mapping[str, Any] | list[Any]
-"""Objects are stored as JSON."""
+"""Mappings and lists are stored as JSON."""
 
 
 class OldData:
-    """The store of an old server with key shares. ``entries`` are plain; those of its seal are added. With a
-    ``prefix``, these are the data of a namespace that has its own seal."""
+    """The store of a source server with a Shamir seal.
+
+    ``entries`` are plaintext, and the seal's own entries are added. With a ``prefix``, this is the data of a namespace
+    that has its own seal.
+    """
 
     def __init__(self, entries: Mapping[str, Value], shares: int = 3, threshold: int = 2, prefix: str = "") -> None:
         self.root, key, self._term_key = (os.urandom(32) for _ in range(3))
@@ -35,12 +38,12 @@ class OldData:
             "Keys": [{"Term": 1, "Version": 1, "Value": b64encode(self._term_key).decode()}],
             "RotationConfig": {"Disabled": False, "MaxOperations": 3_000_000_000, "Interval": 0},
         }
-        place = f"{prefix}core/keyring"
+        keyring_path = f"{prefix}core/keyring"
         self.seal_config = {"type": "shamir", "secret_shares": shares, "secret_threshold": threshold}
         self.stored = {
             "core/seal-config": json.dumps(self.seal_config).encode(),
             f"{prefix}core/hsm/barrier-unseal-keys": protobuf({1: wrapped}),
-            place: _sealed(self.root, place, json.dumps(keyring).encode()),
+            keyring_path: _sealed(self.root, keyring_path, json.dumps(keyring).encode()),
         }
         for path, value in ({"core/versions/2.7.2": {}} | dict(entries)).items():
             self.put(path, value)
@@ -51,12 +54,12 @@ class OldData:
 
     @property
     def keys(self) -> str:
-        """The unseal keys, one in each line."""
+        """The unseal keys, one per line."""
         return "\n".join(b64encode(share).decode() for share in self.shares)
 
     def snapshot(self, path: Path) -> Path:
-        """Write a file like ``operator raft snapshot save``."""
-        state = bytearray()  # bytes would be copied for each of many entries
+        """Write the data to ``path`` in the format of ``operator raft snapshot save``."""
+        state = bytearray()  # With bytes, every append would copy the whole buffer.
         for key in sorted(self.stored):
             entry = protobuf({1: key, 2: self.stored[key]})
             state += varint(len(entry)) + entry
@@ -69,13 +72,13 @@ class OldData:
         return path
 
     def server(self) -> OldServer:
-        """The decrypted data."""
+        """Return a view of the data that decrypts its entries."""
         copy = Entries(self.stored)
         return OldServer(copy, OldBarrier(copy, self.root))
 
 
 def mount(path: str, type_: str, uuid: str, *, table: str = "mounts", **rest: Any) -> dict[str, Any]:
-    """An entry of the mount table of OpenBao: it is at ``core/<table>/<uuid>``."""
+    """Build an OpenBao mount table entry, which is stored at ``core/<table>/<uuid>``."""
     return {"table": table, "path": path, "type": type_, "uuid": uuid, "accessor": f"{type_}_{uuid}", **rest}
 
 

@@ -1,4 +1,4 @@
-"""Tokens and leases as the store of an old server has them."""
+"""Builds tokens and leases in the storage format of a source server."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from caveau.framework.clock import rfc3339
 from caveau.tests.adopting import BATCH_KEY, protobuf
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-NOW = 1_750_000_000  # the clock of the server that takes over
+NOW = 1_750_000_000  # The current time on the destination server.
 CREATED = NOW - 600
 NEVER = "0001-01-01T00:00:00Z"
 SECOND = 10**9
@@ -22,12 +22,14 @@ def token(
     id_: str, *, ttl: int = 3600, lease: bool = True, auth: dict[str, Any] | None = None, prefix: str = "",
     renewed: int = 0, **fields: Any,
 ) -> dict[str, Any]:  # fmt: skip
-    """The entries of a token that was created ten minutes ago. ``lease`` is whether it has one."""
+    """Build the storage entries of a token that was created ten minutes ago, including its lease unless ``lease`` is
+    false.
+    """
     namespace = fields.get("namespace_id", "root")
-    end = "" if namespace == "root" else f".{namespace}"
+    suffix = "" if namespace == "root" else f".{namespace}"
     salted = name(id_)
     stored = {
-        "type": 1, "id": id_, "accessor": accessor(id_) + end, "parent": "", "policies": ["default"],
+        "type": 1, "id": id_, "accessor": accessor(id_) + suffix, "parent": "", "policies": ["default"],
         "inline_policy": "", "path": "auth/token/create", "meta": None, "internal_meta": None, "display_name": "token",
         "num_uses": 0, "creation_time": CREATED, "ttl": ttl * SECOND, "explicit_max_ttl": 0, "role": "", "period": 0,
         "DisplayName": "", "NumUses": 0, "CreationTime": 0, "ExplicitMaxTTL": 0, "entity_id": "",
@@ -35,9 +37,9 @@ def token(
     } | fields  # fmt: skip
     entries: dict[str, Any] = {f"{prefix}sys/token/id/{salted}": stored}
     if lease:
-        id_of_lease = f"{stored['path']}/{salted}{end}"
-        entries[f"{prefix}sys/expire/id/{id_of_lease}"] = {
-            "lease_id": id_of_lease, "client_token": id_, "token_type": 0, "path": stored["path"], "data": None,
+        lease_id = f"{stored['path']}/{salted}{suffix}"
+        entries[f"{prefix}sys/expire/id/{lease_id}"] = {
+            "lease_id": lease_id, "client_token": id_, "token_type": 0, "path": stored["path"], "data": None,
             "secret": None, "auth": {"renewable": ttl > 0, "internal_data": None} | (auth or {}),
             "issue_time": rfc3339(CREATED + 0.25), "last_renewal_time": rfc3339(renewed) if renewed else NEVER,
             "expire_time": rfc3339((renewed or CREATED) + ttl) if ttl else NEVER, "login_role": "", "revokeErr": "",
@@ -46,7 +48,7 @@ def token(
 
 
 def name(id_: str) -> str:
-    """The name of a token in the old store."""
+    """Return the salted ID under which the source server stores a token."""
     return "h" + hashlib.sha256(id_.encode()).hexdigest()
 
 
@@ -55,15 +57,16 @@ def accessor(id_: str) -> str:
 
 
 def signed(id_: str) -> str:
-    """The text that clients of Vault have for a token."""
+    """Return a token in the signed ``hvs.`` form that Vault gives to clients."""
     inner = protobuf({1: id_})
     text = protobuf({1: 1, 2: hmac.digest(b"key", inner, "sha256"), 3: inner})
     return "hvs." + base64.urlsafe_b64encode(text).decode().rstrip("=")
 
 
 def batch(prefix: str = "b.", **fields: Any) -> str:
-    """The text of a batch token that was created ten minutes ago for an hour. ``fields`` are those of its protocol
-    buffer, such as ``f3``."""
+    """Build a batch token that was created ten minutes ago with a TTL of one hour. ``fields`` override protobuf fields
+    by number, such as ``f3``.
+    """
     message = {4: ["default"], 5: "auth/token/create", 7: "token", 9: CREATED, 10: 3600 * SECOND, 16: "root", 18: 2}
     nonce = os.urandom(12)
     plain = protobuf(dict(sorted((message | {int(key[1:]): value for key, value in fields.items()}).items())))
@@ -72,7 +75,7 @@ def batch(prefix: str = "b.", **fields: Any) -> str:
 
 
 def lease(id_: str, client_token: str = "", *, ttl: int = 3600, prefix: str = "", **fields: Any) -> dict[str, Any]:
-    """The entry of a lease for a database user with the name ``ann``, issued ten minutes ago."""
+    """Build the storage entry of a lease for the database user ``ann``, issued ten minutes ago."""
     return {
         f"{prefix}sys/expire/id/{id_}": {
             "lease_id": id_, "client_token": client_token, "token_type": 1, "path": id_.rpartition("/")[0],

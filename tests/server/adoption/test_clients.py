@@ -12,7 +12,7 @@ ACTIVITY = "sys/internal/counters/activity"
 async def test_clients_of_past_months_are_still_counted(server: Server) -> None:
     october, november = (int(parse_rfc3339(f"2026-{month}-01T00:00:00Z")) for month in (10, 11))
     ann = {1: "ann", 2: "root", 3: october, 5: "auth_userpass_1", 6: "entity", 7: october + 60}
-    older = {1: "policies", 2: "root", 3: november, 4: 1}  # as Vault 1.9 has stored it
+    older = {1: "policies", 2: "root", 3: november, 4: 1}  # The format that Vault 1.9 stored.
     sync = {1: "secret", 2: "root", 3: november, 6: "secret-sync"}
     report = await adopt(
         server,
@@ -27,6 +27,6 @@ async def test_clients_of_past_months_are_still_counted(server: Server) -> None:
     server.clock.now = parse_rfc3339("2026-12-05T00:00:00Z")
     config = (await server.call("read", "sys/internal/counters/config")).data
     assert (config["enabled"], config["retention_months"]) == ("enable", 24)
-    found = (await server.call("read", ACTIVITY)).data
-    assert (found["total"]["entity_clients"], found["total"]["non_entity_clients"]) == (1, 1)
-    assert [month["counts"]["clients"] for month in found["months"]] == [1, 2]
+    activity = (await server.call("read", ACTIVITY)).data
+    assert (activity["total"]["entity_clients"], activity["total"]["non_entity_clients"]) == (1, 1)
+    assert [month["counts"]["clients"] for month in activity["months"]] == [1, 2]

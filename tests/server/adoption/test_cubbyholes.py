@@ -1,4 +1,4 @@
-"""Cubbyholes of an old server, and what its wrapping tokens hold."""
+"""Migration of cubbyholes and of wrapped responses."""
 
 from __future__ import annotations
 
@@ -55,42 +55,42 @@ async def test_tokens_find_their_cubbyholes(server):
 
 
 def wrapping() -> dict[str, Any]:
-    about = {"creation_path": "legacy/a", "creation_time": "2025-06-15T14:56:40.5Z", "creation_ttl": 3600 * SECOND}
+    wrap_info = {"creation_path": "legacy/a", "creation_time": "2025-06-15T14:56:40.5Z", "creation_ttl": 3600 * SECOND}
     return token(ID, policies=["response-wrapping"], num_uses=1, path="legacy/a") | CUBBYHOLES | {
         f"logical/cubby-uuid/of-{ID}/response": {"response": json.dumps(ANSWER)},
-        f"logical/cubby-uuid/of-{ID}/wrapinfo": about,
+        f"logical/cubby-uuid/of-{ID}/wrapinfo": wrap_info,
     }  # fmt: skip
 
 
 def as_jwt(id_: str) -> str:
-    """The text that clients have if they asked for this format."""
+    """Return the wrapping token in the JWT format, which clients can request."""
     parts = ({"alg": "ES512"}, {"jti": id_, "type": "wrapping"})
     return (
-        ".".join(base64.urlsafe_b64encode(json.dumps(each).encode()).decode().rstrip("=") for each in parts) + ".c2ln"
+        ".".join(base64.urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in parts) + ".c2ln"
     )
 
 
 @pytest.mark.parametrize("text", [ID, signed(ID), as_jwt(ID)])
 async def test_a_wrapped_response_is_unwrapped_once(server, text):
     await adopt(server, wrapping())
-    shown = (await server.call("update", "sys/wrapping/lookup", {"token": text}, token="")).data
-    assert (shown["creation_path"], shown["creation_ttl"]) == ("legacy/a", 3600)
-    answer: Response = await server.call("update", "sys/wrapping/unwrap", token=text)
-    assert answer.data["data"] == {"x": "1"}
+    wrap_info = (await server.call("update", "sys/wrapping/lookup", {"token": text}, token="")).data
+    assert (wrap_info["creation_path"], wrap_info["creation_ttl"]) == ("legacy/a", 3600)
+    response: Response = await server.call("update", "sys/wrapping/unwrap", token=text)
+    assert response.data["data"] == {"x": "1"}
     with pytest.raises(InvalidRequest, match="wrapping token is not valid or does not exist"):
         await server.call("update", "sys/wrapping/unwrap", token=text)
 
 
 async def test_a_wrapped_response_can_be_wrapped_again(server):
     await adopt(server, wrapping())
-    again = await server.call("update", "sys/wrapping/rewrap", {"token": ID})
-    assert again.wrap_info.creation_path == "legacy/a"
-    answer = await server.call("update", "sys/wrapping/unwrap", token=again.wrap_info.token)
-    assert answer.data["data"] == {"x": "1"}
+    rewrapped = await server.call("update", "sys/wrapping/rewrap", {"token": ID})
+    assert rewrapped.wrap_info.creation_path == "legacy/a"
+    response = await server.call("update", "sys/wrapping/unwrap", token=rewrapped.wrap_info.token)
+    assert response.data["data"] == {"x": "1"}
 
 
 class OwnSeal(PlainBarrier):
-    """The barrier of a namespace with its own seal: it opens nothing else."""
+    """The barrier of a namespace with its own seal, which decrypts no entries outside namespaces."""
 
     def get(self, key: str) -> bytes | None:
         return super().get(key) if key.startswith("namespaces/") else None
@@ -112,7 +112,7 @@ async def test_cubbyholes_in_other_namespaces(server, own_seal):
     inner = OldServer(old.copy, OwnSeal(old.copy), old) if own_seal else old
     await take_tokens(OldNamespace(inner, prefix, await server.core.namespaces.tenant(namespace), Report()))
     for text, value in ((ID, 1), (child, 2)):
-        answer = await server.call("read", "cubbyhole/a", token=text, namespace="team/")
-        assert json.loads(orjson.dumps(answer.data)) == {"v": value}
+        response = await server.call("read", "cubbyhole/a", token=text, namespace="team/")
+        assert json.loads(orjson.dumps(response.data)) == {"v": value}
         await server.call("update", "auth/token/revoke", {"token": text})
     assert not [key for key in await server.plain() if "/sys/cubbyhole/" in key or "/visited/" in key]

@@ -1,4 +1,4 @@
-"""Every path of a real OpenBao that can be read answers the same here, after its snapshot was taken over."""
+"""After a snapshot of a real OpenBao is migrated, every readable path returns the same data as before."""
 
 from __future__ import annotations
 
@@ -135,16 +135,17 @@ WRITTEN: dict[str, Any] = {
 }
 _AREAS = ("auth/", "identity/", "legacy/", "pki/", "ssh/", "sys/", "totp/keys", "transit/keys")
 _NAMES = {"pki/cert": "pki/certs", "pki/issuer": "pki/issuers", "pki/key": "pki/keys"}
-"""Where the names of objects are listed, if not at their own path."""
+"""Paths that list the names of objects, where they differ from the objects' own path."""
 _NOT_ASKED = re.compile(
     "sys/(config/state|generate|ha-|health|host|in-flight|init|internal|key-status|leader|leases/count|loggers|metrics"
     "|monitor|namespaces|plugins|policy|pprof|raw|rekey|replication|rotate|seal|storage|tools|unseal|version|wrapping)"
     "|accessors|acme|bind-secret-id|crl|detailed/acl|locked-users|rotate$"
     "|/(authorize|callback|generate|oidc/provider/.*/userinfo|rotate|tidy)"
 )
-"""What belongs to the server and not to its data, is random or differs on purpose, and what changes something."""
+"""Paths that describe the server rather than its data, are random, differ on purpose, or have side effects."""
 _IGNORED = {
-    "mount_type", "running_plugin_version", "serial_number_source", "group_by",  # OpenBao has others, or none
+    # OpenBao returns different values, or none.
+    "mount_type", "running_plugin_version", "serial_number_source", "group_by",
     "deprecation_status",  # earlier releases also show it for a mount of type generic
     "bound_cidr_list",
     "authority_key_id", "enable_aia_url_templating", "max_startup_backoff_duration", "min_startup_backoff_duration",
@@ -154,11 +155,14 @@ _IGNORED = {
 
 
 def readable(bao: Bao) -> Iterator[tuple[str, str]]:
-    """The methods and paths with which the old server shows something."""
+    """Yield the method and path of everything that can be read or listed on the source server."""
     for template, entry in bao("GET", "sys/internal/specs/openapi")["paths"].items():
         if "get" not in entry or not template[1:].startswith(_AREAS) or _NOT_ASKED.search(template):
             continue
-        only_lists = any(each["name"] == "list" and each.get("required") for each in entry["get"].get("parameters", ()))
+        only_lists = any(
+            parameter["name"] == "list" and parameter.get("required")
+            for parameter in entry["get"].get("parameters", ())
+        )
         paths = [""]
         for part in template.strip("/").split("/"):
             paths = [f"{path}{name}/" for path in paths for name in (names(bao, path) if "{" in part else [part])]
@@ -173,24 +177,24 @@ def names(bao: Bao, folder: str) -> list[str]:
         return [path.strip("/") for path in bao("GET", folder)["data"]]
     try:
         return [name for name in bao("LIST", _NAMES.get(folder, folder))["data"]["keys"] if not name.endswith("/")]
-    except AssertionError:  # there are none
+    except AssertionError:  # The list is empty.
         return []
 
 
-def normal(shown: Any) -> Any:
-    """Ignore what has no meaning: null or an empty list, the decimals of times, and the order of sets."""
-    if isinstance(shown, dict):
-        return {name: normal(value) for name, value in shown.items() if value and name not in _IGNORED}
-    if isinstance(shown, list):
-        return sorted((normal(each) for each in shown), key=str)
-    if isinstance(shown, str) and re.match(r"\d{4}-\d\d-\d\dT", shown):
-        return shown[:19]
-    return shown
+def normal(data: Any) -> Any:
+    """Normalize a response for comparison: drop empty values and fractional seconds, and sort lists."""
+    if isinstance(data, dict):
+        return {name: normal(value) for name, value in data.items() if value and name not in _IGNORED}
+    if isinstance(data, list):
+        return sorted((normal(item) for item in data), key=str)
+    if isinstance(data, str) and re.match(r"\d{4}-\d\d-\d\dT", data):
+        return data[:19]
+    return data
 
 
 @pytest.fixture
 def old(tmp_path: Path) -> Old:
-    snapshot, answers = tmp_path / "snapshot", {}
+    snapshot, responses = tmp_path / "snapshot", {}
     with bao_server_sealed(CONFIG.replace("$CLUSTER", str(free_port()))) as peer:
         bao = Bao(peer)
         bao.start()
@@ -198,9 +202,9 @@ def old(tmp_path: Path) -> Old:
             bao("POST", path, body)
         for method, path in readable(bao):
             with suppress(AssertionError, ValueError, KeyError, TypeError):  # an error, or not JSON
-                answers[path, method.replace("GET", "read").lower()] = bao(method, path)["data"]
+                responses[path, method.replace("GET", "read").lower()] = bao(method, path)["data"]
         snapshot.write_bytes(bao.raw("GET", "sys/storage/raft/snapshot"))
-    return Old(dict(entries(snapshot)), bao.key, {"root": bao.token}, answers)
+    return Old(dict(entries(snapshot)), bao.key, {"root": bao.token}, responses)
 
 
 async def test_every_path_answers_the_same(old: Old) -> None:
@@ -209,15 +213,15 @@ async def test_every_path_answers_the_same(old: Old) -> None:
     await server.start()
     await take_over(OldServer(copy, OldBarrier(copy, root_key(copy, unseal_key([old.key])))), server.tenant)
     await restart(server)
-    different = {}
+    differences = {}
     for (path, method), before in old.answers.items():
         try:
-            answer = await server.call(method, path, token=old.held["root"])
-            now = json.loads(orjson.dumps(answer.data))
+            response = await server.call(method, path, token=old.held["root"])
+            after = json.loads(orjson.dumps(response.data))
         except CaveauError as error:
-            now = str(error)
-        if normal(now) != normal(before):
-            different[method, path] = (normal(before), normal(now))
+            after = str(error)
+        if normal(after) != normal(before):
+            differences[method, path] = (normal(before), normal(after))
     await server.core.stop()
     assert len(old.answers) > 100
-    assert not different
+    assert not differences

@@ -13,8 +13,11 @@ TIME = {1: 1_700_000_000, 2: 500_000_000}
 
 
 def bucket(kind: str, *objects: dict[int, Any]) -> bytes:
-    """An entry with several objects, as old servers pack them."""
-    items = [{1: each.get(2 if kind == "Entity" else 1, ""), 2: {1: f"identity.{kind}", 2: each}} for each in objects]
+    """Build a storage packer bucket, in which Vault stores several entities or groups."""
+    items = [
+        {1: message.get(2 if kind == "Entity" else 1, ""), 2: {1: f"identity.{kind}", 2: message}}
+        for message in objects
+    ]
     return protobuf({1: "bucket", 2: items})
 
 
@@ -26,9 +29,10 @@ def alias(id_: str, accessor: str, name: str) -> dict[int, Any]:
     return {1: id_, 4: accessor, 7: name, 8: TIME, 9: TIME, 6: [{1: "role", 2: "web"}], 12: [{1: "shift", 2: "night"}]}
 
 
-async def data(server: Server, path: str, **given: Any) -> dict[str, Any]:
-    found: dict[str, Any] = (await server.call("update" if given else "read", path, given)).data
-    return found
+async def data(server: Server, path: str, **params: Any) -> dict[str, Any]:
+    """Return the response data of a write to ``path``, or of a read if there are no parameters."""
+    response_data: dict[str, Any] = (await server.call("update" if params else "read", path, params)).data
+    return response_data
 
 
 async def test_entities_keep_their_ids_aliases_and_merged_ids(server: Server) -> None:
@@ -43,14 +47,18 @@ async def test_entities_keep_their_ids_aliases_and_merged_ids(server: Server) ->
         },
     )
     await restart(server)
-    found = await data(server, "identity/entity/name/ann")
-    assert (found["id"], found["policies"], found["metadata"]) == ("e1", ("app",), {"team": "red"})
-    assert found["creation_time"] == "2023-11-14T22:13:20.5Z"
-    assert found["merged_entity_ids"] == ("gone",)
+    stored_entity = await data(server, "identity/entity/name/ann")
+    assert (stored_entity["id"], stored_entity["policies"], stored_entity["metadata"]) == (
+        "e1",
+        ("app",),
+        {"team": "red"},
+    )
+    assert stored_entity["creation_time"] == "2023-11-14T22:13:20.5Z"
+    assert stored_entity["merged_entity_ids"] == ("gone",)
     for accessor in ("acc", "here"):
         looked_up = await data(server, "identity/lookup/entity", alias_name="ANN", alias_mount_accessor=accessor)
         assert looked_up["id"] == "e1"
-    assert found["aliases"][0]["custom_metadata"] == {"shift": "night"}
+    assert stored_entity["aliases"][0]["custom_metadata"] == {"shift": "night"}
     profile = await server.tenant.identity.profile(server.tenant.store, "gone")
     assert profile is not None, "tokens of a merged entity go on"
     assert profile.id == "e1"
@@ -68,7 +76,7 @@ async def test_names_that_differ_only_in_case(server: Server) -> None:
         },
     )
     left = ["identity/entity/id/e2", "identity/entity-alias/id/a2", "identity/group/id/g2"]
-    assert [each.path for each in report.left] == left
+    assert [skipped.path for skipped in report.left] == left
     assert (await data(server, "identity/group/id/g2"))["name"] == "Staff-g2"
     assert (await data(server, "identity/entity/name/ann"))["id"] == "e1"
     assert (await data(server, "identity/entity/id/e2"))["name"] == "Ann-e2"
@@ -88,13 +96,13 @@ async def test_groups_with_members_and_groups_in_them(server: Server) -> None:
         },
     )
     await restart(server)
-    found = await data(server, "identity/group/name/outer")
-    assert (found["id"], found["member_group_ids"]) == ("g2", ("g1",))
+    group = await data(server, "identity/group/name/outer")
+    assert (group["id"], group["member_group_ids"]) == ("g2", ("g1",))
     assert sorted((await data(server, "identity/group/id/g1"))["member_entity_ids"]) == ["e1", "e2"]
     assert (await server.tenant.identity.profile(server.tenant.store, "e1")).policies == ("app",)
     looked_up = await data(server, "identity/lookup/group", alias_name="red", alias_mount_accessor="acc")
     assert looked_up["id"] == "g3"
-    assert [(each.path, each.why[:2]) for each in report.left] == [("identity/group/id/g1", "1 ")]
+    assert [(skipped.path, skipped.why[:2]) for skipped in report.left] == [("identity/group/id/g1", "1 ")]
 
 
 async def test_an_authenticator_app_goes_on(server: Server) -> None:
@@ -118,7 +126,7 @@ async def test_an_authenticator_app_goes_on(server: Server) -> None:
     await restart(server)
     secret = await server.tenant.identity.mfa.secrets("m1").get(server.tenant.store, "e1")
     assert secret is not None
-    # the code that an app with this key shows at the time of the server's clock
+    # The TOTP code for this key at the time of the server's clock.
     assert secret.totp.match("359755", server.clock.time()) is not None
     assert (await data(server, "identity/mfa/method/totp/m1"))["issuer"] == "Shop"
     rule = await data(server, "identity/mfa/login-enforcement/second")

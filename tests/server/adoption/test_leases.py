@@ -1,4 +1,4 @@
-"""Leases of an old server are renewed and revoked by their old ids, and end on time."""
+"""Migrated leases are renewed and revoked by their original IDs, and expire on time."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ async def test_a_lease_is_looked_up_and_renewed(db, users):
         "issue_time": "2025-06-15T14:56:40Z", "expire_time": "2025-06-15T15:56:40Z",
     }  # fmt: skip
     assert (await db.call("list", "sys/leases/lookup/db/creds/web")).data == {"keys": ["l" * 24]}
-    answer = await db.call("update", "sys/leases/renew", {"lease_id": LEASE, "increment": 7200})
-    assert (answer.lease_id, answer.lease_duration) == (LEASE, 7200)
+    response = await db.call("update", "sys/leases/renew", {"lease_id": LEASE, "increment": 7200})
+    assert (response.lease_id, response.lease_duration) == (LEASE, 7200)
     db.clock.advance(7199)
     await db.reap()
     assert users == {"ann"}
@@ -66,8 +66,8 @@ async def test_a_lease_ends_at_once_if_its_token_is_gone(db, users):
 
 async def test_a_lease_of_a_batch_token_does_not_outlive_it(db, users):
     await adopt(db, token(ID) | lease(LEASE, batch(f3=ID), token_type=2))
-    answer = await db.call("update", "sys/leases/renew", {"lease_id": LEASE, "increment": 7200})
-    assert answer.lease_duration == 3000
+    response = await db.call("update", "sys/leases/renew", {"lease_id": LEASE, "increment": 7200})
+    assert response.lease_duration == 3000
     await db.call("update", "auth/token/revoke", {"token": ID})
     await db.reap()
     assert not users
@@ -76,7 +76,7 @@ async def test_a_lease_of_a_batch_token_does_not_outlive_it(db, users):
 async def test_an_irrevocable_lease_stays_listed(db, users):
     await adopt(db, lease(LEASE, revokeErr="the database is down"))
     listed = (await db.call("read", "sys/leases", {"type": "irrevocable"})).data["leases"]
-    assert [(each["lease_id"], each["error"]) for each in listed] == [(LEASE, "the database is down")]
+    assert [(entry["lease_id"], entry["error"]) for entry in listed] == [(LEASE, "the database is down")]
     await db.reap()
     assert users == {"ann"}
     db.clock.advance(86_400)
@@ -86,7 +86,7 @@ async def test_an_irrevocable_lease_stays_listed(db, users):
 
 async def test_leases_without_an_engine_are_reported(db):
     report = await adopt(db, lease("nomad/creds/ops/" + "l" * 24) | lease("nomad/creds/ops/" + "m" * 24))
-    assert [(each.path, each.why) for each in report.left] == [
+    assert [(skipped.path, skipped.why) for skipped in report.left] == [
         ("nomad/creds/ops",
          "nothing here can revoke what was issued for its 2 leases; they will be listed as irrevocable"),
     ]  # fmt: skip

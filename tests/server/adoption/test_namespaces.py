@@ -33,13 +33,13 @@ async def test_namespaces_keep_their_ids_and_have_their_own_data(server: Server)
         },
     )
     await restart(server)
-    found = (await server.call("read", "sys/namespaces/team")).data
-    assert (found["id"], found["uuid"], found["custom_metadata"]) == ("aaaaaa", "u1", {"owner": "ann"})
+    team = (await server.call("read", "sys/namespaces/team")).data
+    assert (team["id"], team["uuid"], team["custom_metadata"]) == ("aaaaaa", "u1", {"owner": "ann"})
     assert (await server.call("read", "sys/namespaces/inner", namespace="team/")).data["id"] == "bbbbbb"
     await server.call("read", "sys/policies/acl/outer", namespace="team/")
     await server.call("read", "sys/policies/acl/inner", namespace="team/inner/")
     assert (await server.call("read", "sys/auth", namespace="team/")).data["token/"]["accessor"] == "ns_token_t"
-    assert [each.path for each in report.left] == ["gone/"]
+    assert [skipped.path for skipped in report.left] == ["gone/"]
 
 
 async def test_a_locked_namespace_opens_with_its_key(server: Server) -> None:
@@ -62,7 +62,7 @@ async def test_a_namespace_with_its_own_seal_needs_its_own_keys(server: Server) 
     with pytest.raises(WrongKeys, match="namespace safe/"):
         await take(b"x" * 32)
     report = await take()
-    assert [each.path for each in report.left] == ["safe/"]
+    assert [skipped.path for skipped in report.left] == ["safe/"]
     assert "-namespace-keys-file" in report.left[0].why
     await take(*inner.shares)
     with pytest.raises(Unavailable, match="locked"):

@@ -20,10 +20,10 @@ DAY = 86_400 * 1_000_000_000
 
 def private_jwk(kid: str, algorithm: str) -> dict[str, Any]:
     if algorithm == "RS256":
-        found = RSAAlgorithm.to_jwk(rsa.generate_private_key(65537, 2048))
+        encoded = RSAAlgorithm.to_jwk(rsa.generate_private_key(65537, 2048))
     else:
-        found = ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()))
-    values = json.loads(found)
+        encoded = ECAlgorithm.to_jwk(ec.generate_private_key(ec.SECP256R1()))
+    values = json.loads(encoded)
     values.pop("key_ops", None)
     return values | {"use": "sig", "kid": kid, "alg": algorithm}
 
@@ -34,7 +34,7 @@ def public(jwk: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.parametrize("algorithm", ["ES256", "RS256"])
 async def test_keys_roles_and_clients(server: Server, algorithm: str) -> None:
-    signing, following, before = (private_jwk(kid, algorithm) for kid in ("k1", "k2", "k0"))
+    signing, next_key, previous_key = (private_jwk(kid, algorithm) for kid in ("k1", "k2", "k0"))
     now = server.clock.time()
     ring = [{"key_id": "k0", "expire_at": rfc3339(now + 60)}, {"key_id": "k1"}, {"key_id": "k2"}]
     entries = {
@@ -42,7 +42,7 @@ async def test_keys_roles_and_clients(server: Server, algorithm: str) -> None:
         "logical/i/oidc_tokens/config/": {"issuer": "https://old.example:8200"},
         "logical/i/oidc_tokens/named_keys/app": {
             "signing_algorithm": algorithm, "verification_ttl": DAY, "rotation_period": DAY, "key_ring": ring,
-            "signing_key": signing, "next_signing_key": following, "next_rotation": rfc3339(now + 3600),
+            "signing_key": signing, "next_signing_key": next_key, "next_rotation": rfc3339(now + 3600),
             "allowed_client_ids": ["*"],
         },
         "logical/i/oidc_tokens/named_keys/default": {
@@ -50,7 +50,7 @@ async def test_keys_roles_and_clients(server: Server, algorithm: str) -> None:
             "signing_key": None, "next_signing_key": None, "next_rotation": rfc3339(now + 3600),
             "allowed_client_ids": ["*"],
         },
-        **{f"logical/i/oidc_tokens/public_keys/{each['kid']}": public(each) for each in (signing, following, before)},
+        **{f"logical/i/oidc_tokens/public_keys/{jwk['kid']}": public(jwk) for jwk in (signing, next_key, previous_key)},
         "logical/i/oidc_tokens/roles/ci": {"token_ttl": DAY, "key": "app", "template": "", "client_id": "role-id"},
         "logical/i/oidc_provider/client/shop": {
             "redirect_uris": ["http://127.0.0.1:9/cb"], "assignments": ["people"], "key": "app", "id_token_ttl": DAY,
@@ -67,8 +67,8 @@ async def test_keys_roles_and_clients(server: Server, algorithm: str) -> None:
     await restart(server)
 
     async def read(path: str) -> dict[str, Any]:
-        found: dict[str, Any] = (await server.call("read", f"identity/oidc/{path}")).data
-        return found
+        data: dict[str, Any] = (await server.call("read", f"identity/oidc/{path}")).data
+        return data
 
     client = await read("client/shop")
     assert (client["client_id"], client["client_secret"]) == ("DL5nfj", "hvo_secret_x")
@@ -79,10 +79,10 @@ async def test_keys_roles_and_clients(server: Server, algorithm: str) -> None:
     assert (await read("role/ci"))["client_id"] == "role-id"
 
     async def published() -> set[str]:
-        return {each["kid"] for each in (await read(".well-known/keys"))["keys"]}
+        return {jwk["kid"] for jwk in (await read(".well-known/keys"))["keys"]}
 
     assert await published() == {"k0", "k1", "k2"}
-    server.clock.advance(3601)  # the rotation that the old server had planned
+    server.clock.advance(3601)  # Past the rotation that the source server had scheduled.
     await server.reap()
     assert {"k1", "k2"} < await published()
     assert "k0" not in await published()
@@ -106,5 +106,5 @@ async def test_old_tokens_are_verified_and_applications_find_their_client(server
     issuer = "https://old.example/v1/identity/oidc"
     claims = {"iss": issuer, "aud": "id", "sub": "e1", "exp": int(server.clock.time()) + 60}
     token = jwt.encode(claims, jwt.PyJWK(key).key, "ES256", {"kid": "k1"})
-    answer = (await server.call("update", "identity/oidc/introspect", {"token": token})).data
-    assert answer == {"active": True}
+    introspection = (await server.call("update", "identity/oidc/introspect", {"token": token})).data
+    assert introspection == {"active": True}

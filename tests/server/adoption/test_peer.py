@@ -1,4 +1,4 @@
-"""Clients of a real OpenBao get the same answers here, after its snapshot was taken over."""
+"""After a snapshot of a real OpenBao is migrated, its clients get the same responses as before."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ cluster_addr = "http://127.0.0.1:$CLUSTER"
 
 
 class Bao:
-    """A client of a real server. ``held`` is what its users have."""
+    """A client for a real OpenBao server. ``tokens`` maps labels to the tokens that it has created."""
 
     def __init__(self, server: Peer) -> None:
         self._netloc = server.netloc
@@ -56,23 +56,27 @@ class Bao:
 
     def raw(self, method: str, path: str, body: Any = None, token: str = "", **headers: str) -> bytes:
         with contextlib.closing(http.client.HTTPConnection(self._netloc, timeout=60)) as connection:
-            sent = {"X-Vault-Token": token or self.token, **{k.replace("_", "-"): v for k, v in headers.items()}}
-            connection.request(method, f"/v1/{path}", json.dumps(body) if body is not None else None, sent)
+            request_headers = {
+                "X-Vault-Token": token or self.token,
+                **{k.replace("_", "-"): v for k, v in headers.items()},
+            }
+            connection.request(method, f"/v1/{path}", json.dumps(body) if body is not None else None, request_headers)
             with connection.getresponse() as response:
-                answer = response.read()
-                assert response.status < 300, (path, answer)
-                return answer
+                content = response.read()
+                assert response.status < 300, (path, content)
+                return content
 
     def __call__(self, method: str, path: str, body: Any = None, token: str = "", **headers: str) -> Any:
-        answer = self.raw(method, path, body, token, **headers)
-        return json.loads(answer) if answer else None
+        content = self.raw(method, path, body, token, **headers)
+        return json.loads(content) if content else None
 
     def start(self) -> None:
-        made = self("POST", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
-        self.token, self.key = made["root_token"], base64.b64decode(made["keys_base64"][0])
-        self("POST", "sys/unseal", {"key": made["keys"][0]})
+        """Initialize and unseal the server, and wait until it is active."""
+        init = self("POST", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        self.token, self.key = init["root_token"], base64.b64decode(init["keys_base64"][0])
+        self("POST", "sys/unseal", {"key": init["keys"][0]})
         deadline = time.monotonic() + 60
-        while True:  # until it is the active node
+        while True:  # Wait until the node is active.
             with contextlib.suppress(AssertionError):
                 self("GET", "sys/health")
                 return
@@ -80,6 +84,7 @@ class Bao:
             time.sleep(0.05)
 
     def fill(self) -> None:
+        """Create tokens of every kind, a token role and cubbyhole entries."""
         self("POST", "auth/token/roles/ci", {"allowed_policies": "default", "token_period": "24h", "orphan": True})
         for name, path, body in (
             ("service", "create", {"ttl": "24h", "display_name": "svc", "meta": {"a": "b"}}),
@@ -90,8 +95,8 @@ class Bao:
             ("batch", "create", {"type": "batch", "ttl": "24h"}),
             ("root", "create", {"policies": ["root"]}),
         ):
-            given = {"policies": ["default"]} | body if name != "of a role" else body
-            self.held[name] = self("POST", f"auth/token/{path}", given)["auth"]["client_token"]
+            params = {"policies": ["default"]} | body if name != "of a role" else body
+            self.held[name] = self("POST", f"auth/token/{path}", params)["auth"]["client_token"]
         self("POST", "auth/token/renew", {"token": self.held["service"], "increment": "12h"})
         self("POST", "cubbyhole/a/b", {"v": "<1>"}, self.held["service"])
         self("POST", "cubbyhole/a", {"v": 2}, self.held["chosen"])
@@ -103,8 +108,9 @@ class Bao:
         return token
 
     def issue(self, database: Cluster) -> dict[str, str]:
-        """Create two users in a database, and return their names by the ids of their leases. Also manage the password
-        of another user."""
+        """Issue two sets of dynamic database credentials, and return the usernames by lease ID. Also create a static
+        role.
+        """
         self("POST", "sys/mounts/database", {"type": "database"})
         url = database.url("postgres", "{{username}}", "{{password}}") + "?sslmode=disable"
         root = database.url("").removeprefix("postgres://").partition("@")[0].split(":")
@@ -116,14 +122,15 @@ class Bao:
         self("POST", "database/roles/web", {"db_name": "shop", "creation_statements": create, "default_ttl": "1h"})
         database.psql("CREATE ROLE fixed LOGIN PASSWORD 'first'")
         self("POST", "database/static-roles/fixed", {"db_name": "shop", "username": "fixed", "rotation_period": "24h"})
-        answers = [self("GET", "database/creds/web") for _ in range(2)]
-        return {answer["lease_id"]: answer["data"]["username"] for answer in answers}
+        responses = [self("GET", "database/creds/web") for _ in range(2)]
+        return {response["lease_id"]: response["data"]["username"] for response in responses}
 
 
 @dataclass(frozen=True)
 class Old:
-    """What a server has stored, and what it answers its clients by path and token. ``leases``: users of a database, by
-    the ids of their leases."""
+    """The stored entries of the source server, and its responses by path and token label. ``leases`` maps lease IDs to
+    database usernames.
+    """
 
     entries: Mapping[str, bytes]
     key: bytes
@@ -147,11 +154,11 @@ def old(tmp_path_factory: pytest.TempPathFactory, postgresql: Cluster) -> Old:
         bao.fill()
         leases, wrapping = bao.issue(postgresql), [bao.wrap(text_format) for text_format in ("", "jwt")]
         snapshot.write_bytes(bao.raw("GET", "sys/storage/raft/snapshot"))
-        asked = [("auth/token/lookup-self", name) for name in bao.held] + ASKED
-        answers = {(path, name): bao("GET", path, token=bao.held[name])["data"] for path, name in asked}
-        answers |= {(path, "root"): bao("LIST", path)["data"] for path in LISTED}
-        answers[STATIC, "root"] = bao("GET", STATIC)["data"]
-    return Old(dict(entries(snapshot)), bao.key, bao.held, answers, leases, wrapping)
+        reads = [("auth/token/lookup-self", name) for name in bao.held] + ASKED
+        responses = {(path, name): bao("GET", path, token=bao.held[name])["data"] for path, name in reads}
+        responses |= {(path, "root"): bao("LIST", path)["data"] for path in LISTED}
+        responses[STATIC, "root"] = bao("GET", STATIC)["data"]
+    return Old(dict(entries(snapshot)), bao.key, bao.held, responses, leases, wrapping)
 
 
 @pytest.fixture
@@ -166,6 +173,7 @@ async def server(old: Old) -> AsyncIterator[Server]:
 
 
 async def ask(server: Server, old: Old, path: str, name: str, method: str = "read") -> Any:
+    """Request ``path`` with the token labelled ``name``, and return the response data as plain JSON values."""
     return json.loads(orjson.dumps((await server.call(method, path, token=old.held[name])).data))
 
 
@@ -173,9 +181,9 @@ async def test_tokens_look_the_same(old: Old, server: Server) -> None:
     for name in old.held:
         path = "auth/token/lookup-self"
         ours, theirs = await ask(server, old, path, name), dict(old.answers[path, name])
-        theirs["ttl"] = pytest.approx(theirs["ttl"], abs=300)  # time goes on between the two
+        theirs["ttl"] = pytest.approx(theirs["ttl"], abs=300)  # Time passes between the two lookups.
         for time_ in ("expire_time", "issue_time", "last_renewal"):
-            if theirs.get(time_):  # the old server notes some moments twice, a little later
+            if theirs.get(time_):  # The source server records some timestamps twice, slightly apart.
                 ours[time_] = parse_rfc3339(ours[time_])
                 theirs[time_] = pytest.approx(parse_rfc3339(theirs[time_]), abs=1)
         assert ours == theirs, name
@@ -188,8 +196,8 @@ async def test_what_tokens_can_read_is_the_same(old: Old, server: Server) -> Non
 
 async def test_wrapped_responses_are_unwrapped(old: Old, server: Server) -> None:
     for token in old.wrapping:
-        answer = await server.call("update", "sys/wrapping/unwrap", token=token)
-        assert answer.data["data"] == {"a": "b"}
+        response = await server.call("update", "sys/wrapping/unwrap", token=token)
+        assert response.data["data"] == {"a": "b"}
 
 
 async def test_leases_of_tokens_have_the_same_ids(old: Old, server: Server) -> None:

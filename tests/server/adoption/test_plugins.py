@@ -1,4 +1,4 @@
-"""Mounts whose engine is a program, and the catalog in which it is registered."""
+"""Migration of mounts that use an external plugin, and of the plugin catalog."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ def program():
     return rooms()
 
 
-def entries(program, **more):
-    """What a server with a mount of the program has stored."""
+def entries(program, **overrides):
+    """Build the storage entries of a server that has the plugin mounted."""
     registration = {
         "name": "rooms", "type": "secret", "version": "v1.4.0", "command": "rooms", "args": ["secret"], "env": ["A=b"],
-        "sha256": b64encode(bytes.fromhex(program.sha256)).decode(), "oci_image": "", **more,
+        "sha256": b64encode(bytes.fromhex(program.sha256)).decode(), "oci_image": "", **overrides,
     }  # fmt: skip
     issued = lease(LEASE)
     issued[f"sys/expire/id/{LEASE}"]["secret"]["internal_data"] = {"secret_type": "key", "key": "a-1"}
@@ -48,8 +48,8 @@ async def test_a_plugin_goes_on_with_its_data(program, tmp_path):
     assert not report.left
     await restart(server)
     assert (await server.call("read", "rooms/room/a")).data == {"floor": 7, "tags": ["x"]}
-    shown = await server.call("read", "sys/plugins/catalog/secret/rooms", {"version": "v1.4.0"})
-    assert (shown.data["sha256"], shown.data["args"]) == (program.sha256, ["secret"])
+    catalog_entry = await server.call("read", "sys/plugins/catalog/secret/rooms", {"version": "v1.4.0"})
+    assert (catalog_entry.data["sha256"], catalog_entry.data["args"]) == (program.sha256, ["secret"])
     assert (await server.call("read", "sys/plugins/pins/secret/rooms")).data["version"] == "v1.4.0"
     await server.call("update", "sys/leases/revoke", {"lease_id": LEASE, "sync": True})
     assert not [key for key in await server.plain() if "/key/a" in key]
@@ -77,7 +77,7 @@ async def test_a_plugin_in_a_container_is_reported(program):
 
 
 async def test_a_registered_program_goes_on_for_an_engine_that_is_missing_here(program, tmp_path):
-    """Such as Kerberos, which is part of Vault."""
+    """An example is Kerberos, which is built into Vault."""
     await asyncio.to_thread((tmp_path / "rooms").hardlink_to, program.path)
     server = await Server(plugin_directory=str(tmp_path)).start()
     stored = {"core/mounts/1": mount("rooms/", "rooms", "1"), "logical/1/room/a": {"floor": 7, "tags": ["x"]}}

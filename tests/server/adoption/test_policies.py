@@ -29,8 +29,8 @@ async def test_policies_keep_text_version_and_end(server: Server) -> None:
         },
     )
     await restart(server)
-    found = (await server.call("read", "sys/policies/acl/team/app")).data
-    assert (found["policy"], found["version"], found["modified"]) == (RULE, 7, "2026-01-02T03:04:05Z")
+    policy = (await server.call("read", "sys/policies/acl/team/app")).data
+    assert (policy["policy"], policy["version"], policy["modified"]) == (RULE, 7, "2026-01-02T03:04:05Z")
     with pytest.raises(InvalidRequest, match="check-and-set"):
         await server.policy("team/app", RULE)
     assert (await server.call("read", "sys/policies/acl/default")).data["policy"] == RULE
@@ -46,7 +46,7 @@ async def test_policies_keep_text_version_and_end(server: Server) -> None:
     ("version", "built", "named"),
     [
         ("1.21.0", "2025-10-20", True), ("2.0.1", "2026-05-04", True),
-        ("2.0.1", "2024-09-03", False), ("2.7.2", "2026-10-26", False),  # OpenBao, which adds no wildcards either
+        ("2.0.1", "2024-09-03", False), ("2.7.2", "2026-10-26", False),  # OpenBao, which does not add wildcards either.
     ],
 )  # fmt: skip
 async def test_templates_that_work_otherwise_are_named_if_vault_has_them(server, version, built, named):
@@ -56,7 +56,7 @@ async def test_templates_that_work_otherwise_are_named_if_vault_has_them(server,
         "sys/policy/templated": {"Version": 2, "Raw": rule},
     }
     report = await adopt(server, entries, server_version=version)
-    assert [each.path for each in report.left] == ["sys/policies/acl/templated"] * named
+    assert [skipped.path for skipped in report.left] == ["sys/policies/acl/templated"] * named
 
 
 async def test_what_is_not_understood_is_named(server: Server) -> None:
@@ -78,7 +78,7 @@ async def test_what_is_not_understood_is_named(server: Server) -> None:
         },
         server_version="1.13.2",
     )  # fmt: skip
-    assert [each.path for each in report.left] == [
+    assert [skipped.path for skipped in report.left] == [
         "sys/policies/acl/broken", "sys/policies/acl/guarded", "sys/policies/acl/templated",
         "sys/policies/egp/sentinel",
         "sys/policies/password/broken",

@@ -1,4 +1,4 @@
-"""The whole takeover, from a snapshot to a store with which a server starts."""
+"""The complete migration, from a snapshot to a store that a server can start from."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ def config(storage: StorageConfig, *seals: SealConfig) -> ServerConfig:
     return ServerConfig(storage=storage, listeners=(ListenerConfig(tls_disable=True),), seals=seals)
 
 
-def sqlite(folder: Path) -> StorageConfig:
-    return StorageConfig(type="sqlite", options={"path": str(folder / "new")})
+def sqlite(directory: Path) -> StorageConfig:
+    return StorageConfig(type="sqlite", options={"path": str(directory / "new")})
 
 
-def run(old: OldData, new: ServerConfig, folder: Path, shares: Sequence[bytes] = (), **options: bool) -> Report:
-    snapshot = old.snapshot(folder / "old.snap")
+def run(old: OldData, new: ServerConfig, directory: Path, shares: Sequence[bytes] = (), **options: bool) -> Report:
+    snapshot = old.snapshot(directory / "old.snap")
     return adopt(Files(snapshot), new, lambda *_: shares or old.shares, told=lambda *_: None, **options)
 
 
@@ -59,7 +59,7 @@ async def unsealed(new: ServerConfig, shares: Sequence[bytes]) -> list[str]:
         kept = await root.store.get("namespaces/root/adopted/u1/data/a%2Fb")
         assert kept == b"kept"
         assert core.seal.barrier.keyring.rotation.max_operations == 3_000_000_000
-        return [each.point for each in root.router]
+        return [entry.point for entry in root.router]
     finally:
         await core.stop()
         await physical.close()
@@ -90,7 +90,7 @@ def test_other_stores(old: OldData, tmp_path: Path, kind: str, request: pytest.F
     new = config(storage)
     run(old, new, tmp_path)
 
-    async def look() -> None:
+    async def check_store() -> None:
         store = await asyncio.to_thread(make_store, storage)
         await store.open()
         try:
@@ -99,14 +99,14 @@ def test_other_stores(old: OldData, tmp_path: Path, kind: str, request: pytest.F
         finally:
             await store.close()
 
-    asyncio.run(look())
+    asyncio.run(check_store())
 
 
 def test_what_is_missing_at_the_end_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A policy that was lost on the way, whatever the reason."""
+    """Simulate a policy that is lost during the migration."""
     policies = {f"sys/policy/{name}": {"Raw": 'path "x" {}'} for name in ("app", "lost")}
     save = PolicyStore.save
-    monkeypatch.setattr(PolicyStore, "save", lambda *given: None if given[2].policy.name == "lost" else save(*given))
+    monkeypatch.setattr(PolicyStore, "save", lambda *args: None if args[2].policy.name == "lost" else save(*args))
     new = config(sqlite(tmp_path))
     with pytest.raises(StoreError, match="missing in the new store: sys/policies/acl/lost"):
         run(OldData(OLD | policies), new, tmp_path)
@@ -148,27 +148,27 @@ def test_wrong_keys_and_torn_files_leave_the_store_empty(old: OldData, tmp_path:
 
 
 def test_the_copy_of_an_interrupted_migration_is_refused(old: OldData, tmp_path: Path) -> None:
-    old.put("core/cluster/local/info", {"name": "vault-cluster-1"})  # which is copied before tokens and policies
+    old.put("core/cluster/local/info", {"name": "vault-cluster-1"})  # This entry is copied before tokens and policies.
     with pytest.raises(Unreadable, match="it is not complete"):
         run(old, config(sqlite(tmp_path)), tmp_path)
 
 
-def interrupted(old: OldData, new: ServerConfig, folder: Path) -> None:
-    """Run the takeover until it has written some of the new store, and then press Ctrl-C."""
+def interrupted(old: OldData, new: ServerConfig, directory: Path) -> None:
+    """Run the migration and simulate Ctrl-C while it writes the new store."""
 
-    def told(step: str, number: int) -> None:
+    def on_progress(step: str, number: int) -> None:
         if step == "writing the new store":
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        adopt(Files(old.snapshot(folder / "old.snap")), new, lambda *_: old.shares, told=told)
+        adopt(Files(old.snapshot(directory / "old.snap")), new, lambda *_: old.shares, told=on_progress)
 
 
 def test_after_an_interruption_the_store_is_empty(old: OldData, tmp_path: Path) -> None:
     new = config(sqlite(tmp_path))
     interrupted(old, new, tmp_path)
 
-    async def look() -> list[str]:
+    async def list_keys() -> list[str]:
         store = await asyncio.to_thread(make_store, new.storage)
         await store.open()
         try:
@@ -176,7 +176,7 @@ def test_after_an_interruption_the_store_is_empty(old: OldData, tmp_path: Path) 
         finally:
             await store.close()
 
-    assert asyncio.run(look()) == []
+    assert asyncio.run(list_keys()) == []
 
 
 def test_no_server_starts_after_a_kill_and_the_next_takeover_begins_again(
@@ -197,23 +197,23 @@ def test_no_server_starts_after_a_kill_and_the_next_takeover_begins_again(
 
 
 def test_the_numbers_of_shares_stay(old: OldData, tmp_path: Path) -> None:
-    asked = []
+    prompts = []
 
-    def ask(namespace: str, numbers: ShareConfig, problem: str) -> Sequence[bytes]:
-        asked.append((namespace, numbers.shares, numbers.threshold))
+    def prompt(namespace: str, numbers: ShareConfig, problem: str) -> Sequence[bytes]:
+        prompts.append((namespace, numbers.shares, numbers.threshold))
         return old.shares
 
-    adopt(Files(old.snapshot(tmp_path / "a")), config(sqlite(tmp_path)), ask, told=lambda *_: None, dry_run=True)
-    assert asked == [("", 3, 2)]
+    adopt(Files(old.snapshot(tmp_path / "a")), config(sqlite(tmp_path)), prompt, told=lambda *_: None, dry_run=True)
+    assert prompts == [("", 3, 2)]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 def test_files_belong_to_the_user_of_the_new_server(old: OldData, tmp_path: Path) -> None:
-    folder = tmp_path / "new"
-    folder.mkdir()
-    (folder / "other").touch()
-    os.chown(folder, 65534, 65534)
+    directory = tmp_path / "new"
+    directory.mkdir()
+    (directory / "other").touch()
+    os.chown(directory, 65534, 65534)
     run(old, config(sqlite(tmp_path)), tmp_path)
-    owners = {each.name: each.stat().st_uid for each in folder.iterdir()}
+    owners = {file.name: file.stat().st_uid for file in directory.iterdir()}
     assert owners.pop("other") == 0
     assert set(owners.values()) == {65534}

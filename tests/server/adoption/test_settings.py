@@ -14,8 +14,8 @@ SECOND = 1_000_000_000
 
 
 async def answer(server: Server, path: str) -> dict[str, Any]:
-    found: dict[str, Any] = (await server.call("read", path)).data
-    return found
+    data: dict[str, Any] = (await server.call("read", path)).data
+    return data
 
 
 async def test_settings_of_the_whole_server(server: Server) -> None:
@@ -40,7 +40,7 @@ async def test_settings_of_the_whole_server(server: Server) -> None:
     stored = (await server.tenant.store.get("core/raft/autopilot") or b"").decode()
     assert '"min_quorum":5' in stored
     assert '"last_contact_threshold":3.0' in stored
-    assert '"max_trailing_logs":1000' in stored  # 0 is a value that was never set
+    assert '"max_trailing_logs":1000' in stored  # A stored 0 means that the value was never set.
 
 
 async def test_quotas(server: Server) -> None:
@@ -65,7 +65,7 @@ async def test_quotas(server: Server) -> None:
 async def test_a_quota_of_unknown_form_is_named(server: Server) -> None:
     newer = {"name": "newer", "rate": 5, "interval": SECOND, "group_by": "moon"}
     report = await adopt(server, {"sys/quotas/rate-limit/newer": newer, "sys/quotas/rate-limit/odd": {"name": "odd"}})
-    assert [each.path for each in report.left] == ["sys/quotas/rate-limit/newer", "sys/quotas/rate-limit/odd"]
+    assert [skipped.path for skipped in report.left] == ["sys/quotas/rate-limit/newer", "sys/quotas/rate-limit/odd"]
     await restart(server)
     assert (await answer(server, "sys/quotas/rate-limit/newer"))["group_by"] == "ip"
     with pytest.raises(NotFound):
@@ -106,23 +106,23 @@ async def test_audit_devices_keep_their_salts(server: Server, tmp_path) -> None:
             "sys/audited-headers-config/audited-headers": {"x-trace": {"hmac": True}},
         },
     )
-    assert [each.path for each in report.left] == ["sys/audit/odd/"]
+    assert [skipped.path for skipped in report.left] == ["sys/audit/odd/"]
     await restart(server)
     hashed = await server.call("update", "sys/audit-hash/log", {"input": "ann"})
-    # HMAC-SHA-256 of "ann", whose key is the text of the salt
+    # HMAC-SHA-256 of "ann", keyed with the text of the salt.
     assert hashed.data["hash"] == "hmac-sha256:432e2aeb79633f70d03afb7442dd1726b0c14a06638b9a10628ced9f25d84a82"
     assert (await answer(server, "sys/config/auditing/request-headers"))["headers"] == {"x-trace": {"hmac": True}}
 
 
 async def test_audit_devices_that_cannot_write_are_named(server: Server, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    places = {"new": tmp_path / "new" / "audit.log", "below": tmp_path / "file" / "audit.log", "folder": tmp_path}
+    log_paths = {"new": tmp_path / "new" / "audit.log", "below": tmp_path / "file" / "audit.log", "folder": tmp_path}
     devices = [
         {"path": f"{name}/", "type": "file", "uuid": name, "options": {"file_path": str(path)}}
-        for name, path in places.items()
+        for name, path in log_paths.items()
     ]
     report = await adopt(server, {"core/audit": {"type": "audit", "entries": devices}})
-    assert [each.path for each in report.left] == ["sys/audit/below/", "sys/audit/folder/"]
+    assert [skipped.path for skipped in report.left] == ["sys/audit/below/", "sys/audit/folder/"]
 
 
 async def test_unknown_data_is_named(server: Server) -> None:
@@ -135,7 +135,7 @@ async def test_unknown_data_is_named(server: Server) -> None:
     }  # fmt: skip
     report = await adopt(server, entries)
     paths = ["kv/", "totp/config/limits", "core/new-things/", "sys/new-feature"]
-    assert [each.path for each in report.left] == paths
+    assert [skipped.path for skipped in report.left] == paths
     assert "some_new_setting" in report.left[0].why
     assert (await answer(server, "sys/mounts/kv/tune"))["trim_request_trailing_slashes"]
 
@@ -144,5 +144,5 @@ async def test_names_that_are_not_utf_8_are_left_out(server: Server) -> None:
     mount = {"table": "mounts", "path": "odd/", "type": "no-such-engine", "uuid": "o", "accessor": "odd_1"}
     report = await adopt(server, {"core/mounts/o": mount, "logical/o/caf\udce9": b"1", "logical/o/fine": b"2"})
     assert "odd/" in report.kept
-    assert [each.path for each in report.left] == ["odd/"]
+    assert [skipped.path for skipped in report.left] == ["odd/"]
     assert await server.tenant.store.list("namespaces/root/adopted/o/data/") == ["fine"]

@@ -1,4 +1,4 @@
-"""The stores of a real OpenBao: its raft folder after a crash, with a seal that opens by itself, and PostgreSQL."""
+"""Migration from the storage of a real OpenBao with auto-unseal: a Raft directory after a crash, and PostgreSQL."""
 
 from __future__ import annotations
 
@@ -51,18 +51,20 @@ storage "raft" {{
 
 @contextmanager
 def running(home: Path, text: str, token: str = "") -> Iterator[tuple[hvac.Client, int]]:
-    """An OpenBao with its data in ``home``, and its process. Without a ``token``, it is initialized."""
+    """Run OpenBao with its data in ``home``, and yield a client and the process ID. Initialize it unless a ``token`` is
+    given.
+    """
     with server_at(home, [bao_binary()], text) as server:
         client = hvac.Client(server.address, token=token)
         if not token:
-            made = client.sys.initialize(None, None, recovery_shares=1, recovery_threshold=1)
-            client.token = made["root_token"]
+            init = client.sys.initialize(None, None, recovery_shares=1, recovery_threshold=1)
+            client.token = init["root_token"]
         until(lambda: client.sys.read_health_status().status_code == 200)
         yield client, server.pid
 
 
 def policy(new: ServerConfig, name: str) -> str:
-    """The text of a policy on the new server, which opens by itself."""
+    """Start the new server with auto-unseal, and return the text of a policy."""
 
     async def read() -> str:
         physical, seal = await asyncio.to_thread(make_store, new.storage), make_seal(new)
@@ -71,8 +73,8 @@ def policy(new: ServerConfig, name: str) -> str:
         try:
             await core.start()
             root = core.unsealed()
-            found = await root.policies.get(root.store, name)
-            return "" if found is None else found.text
+            stored_policy = await root.policies.get(root.store, name)
+            return "" if stored_policy is None else stored_policy.text
         finally:
             await core.stop()
             await physical.close()
@@ -82,6 +84,7 @@ def policy(new: ServerConfig, name: str) -> str:
 
 
 def take(home: Path, new: ServerConfig) -> Report:
+    """Migrate the server that is configured in ``home`` to the storage of ``new``."""
     old = load([str(home / "server.hcl")], {})
     assert old.storage is not None
     store = configured(old.storage.type, old.storage.options)
@@ -103,7 +106,7 @@ def test_a_raft_folder_after_a_crash_with_a_seal_that_opens_by_itself(tmp_path: 
             take(home, config(sqlite(tmp_path)))
         client.sys.create_or_update_policy("large", "# " + "x" * 600_000 + '\npath "large" {}')
         os.kill(pid, signal.SIGKILL)
-    shutil.copy(tmp_path / "older.db", data / "vault.db")  # the log is ahead of the data
+    shutil.copy(tmp_path / "older.db", data / "vault.db")  # The Raft log is now ahead of the state machine.
     new = config(sqlite(tmp_path), *load([str(home / "server.hcl")], {}).seals)
     report = take(home, new)
     assert report.last_write == pytest.approx(time.time(), abs=120)

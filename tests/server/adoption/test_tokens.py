@@ -1,4 +1,4 @@
-"""Tokens of an old server go on working, by all the texts that clients have for them."""
+"""Migrated tokens keep working, in every form that clients may hold."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ async def test_names_of_settings_that_old_versions_used(server):
         ID, display_name="", num_uses=0, creation_time=0, DisplayName="old", NumUses=3, CreationTime=CREATED
     )
     await adopt(server, entries)
-    shown = await itself(server, ID)
-    assert (shown["display_name"], shown["num_uses"], shown["creation_time"]) == ("old", 2, CREATED)
+    lookup = await itself(server, ID)
+    assert (lookup["display_name"], lookup["num_uses"], lookup["creation_time"]) == ("old", 2, CREATED)
 
 
 @pytest.mark.parametrize("text", [ID, VAULT_ID, signed(VAULT_ID), OWN_ID])
@@ -82,18 +82,20 @@ async def test_other_long_texts_are_no_tokens(server, text):
 
 
 async def test_accessors_stay_and_are_listed(server):
-    uuid = "0e7a6e2c-2a0c-7b6f-9f5c-2b8f7f4f3a11"  # those of old versions
+    uuid = "0e7a6e2c-2a0c-7b6f-9f5c-2b8f7f4f3a11"  # The accessor format of old versions.
     await adopt(server, token(ID) | token(OWN_ID, accessor=uuid))
-    own = await server.token()
+    new_token = await server.token()
     listed = (await server.call("list", "auth/token/accessors")).data["keys"]
-    assert {accessor(ID), uuid, (await server.lookup(own))["accessor"]} < set(listed)
+    assert {accessor(ID), uuid, (await server.lookup(new_token))["accessor"]} < set(listed)
     assert len(listed) == 4
-    for each in (accessor(ID), uuid):
-        shown = await server.call("update", "auth/token/lookup-accessor", {"accessor": each})
-        assert shown.data["accessor"] == each
-        renewed = await server.call("update", "auth/token/renew-accessor", {"accessor": each, "increment": 60})
-        assert renewed.auth["accessor"] == each
-        await server.call("update", "auth/token/revoke-accessor", {"accessor": each})
+    for token_accessor in (accessor(ID), uuid):
+        lookup = await server.call("update", "auth/token/lookup-accessor", {"accessor": token_accessor})
+        assert lookup.data["accessor"] == token_accessor
+        renewed = await server.call(
+            "update", "auth/token/renew-accessor", {"accessor": token_accessor, "increment": 60}
+        )
+        assert renewed.auth["accessor"] == token_accessor
+        await server.call("update", "auth/token/revoke-accessor", {"accessor": token_accessor})
     assert not await server.alive(ID)
     assert not await server.alive(OWN_ID)
     assert len((await server.call("list", "auth/token/accessors")).data["keys"]) == 2
@@ -105,7 +107,7 @@ async def test_children_end_with_their_parents(server):
     await adopt(server, token(grandchild, parent=child) | token(child, parent=ID) | token(ID) | token(OWN_ID))
     assert not (await itself(server, child))["orphan"]
     await server.call("update", "auth/token/revoke", {"token": ID})
-    assert [await server.alive(each) for each in (child, grandchild, OWN_ID)] == [False, False, True]
+    assert [await server.alive(token_id) for token_id in (child, grandchild, OWN_ID)] == [False, False, True]
 
 
 async def test_a_token_ends_when_it_would_have_ended(server):
@@ -123,15 +125,15 @@ async def test_only_root_tokens_live_without_a_lease(server):
     root = "s." + "r" * 24
     await adopt(server, token(root, ttl=0, lease=False, policies=["root"], path="auth/token/root")
                 | token(ID, lease=False) | token(OWN_ID, num_uses=-1))  # fmt: skip
-    assert [await server.alive(each) for each in (root, ID, OWN_ID)] == [True, False, False]
+    assert [await server.alive(skipped) for skipped in (root, ID, OWN_ID)] == [True, False, False]
     assert (await itself(server, root))["expire_time"] is None
 
 
 async def test_leases_of_tokens_keep_their_ids(server):
     await adopt(server, token(ID) | token(OWN_ID))
     id_ = f"auth/token/create/{name(ID)}"
-    shown = (await server.call("update", "sys/leases/lookup", {"lease_id": id_})).data
-    assert (shown["id"], shown["ttl"], shown["path"]) == (id_, 3000, "auth/token/create")
+    lookup = (await server.call("update", "sys/leases/lookup", {"lease_id": id_})).data
+    assert (lookup["id"], lookup["ttl"], lookup["path"]) == (id_, 3000, "auth/token/create")
     assert name(ID) in (await server.call("list", "sys/leases/lookup/auth/token/create")).data["keys"]
     await server.call("update", "sys/leases/revoke", {"lease_id": id_})
     assert not await server.alive(ID)
@@ -146,7 +148,7 @@ async def test_tidying_leaves_valid_leases(server):
 
 
 class Login(Engine):
-    """An auth method whose renewals need to know the name of the user."""
+    """An auth method that needs the username to renew a token."""
 
     def adopted_login(self, internal: Any, meta: Any) -> Any:
         return {"user": meta["username"], "role": internal["role"]}
@@ -161,10 +163,10 @@ class Login(Engine):
 async def test_the_auth_method_is_asked_about_renewals_as_before(server):
     server.core.own_engines["login"] = Login
     await enable(server.tenant, MountEntry.new("login/", "login", table="auth"))
-    given = {"path": "auth/login/login/ann", "meta": {"username": "ann"}}
-    await adopt(server, token(ID, auth={"internal_data": {"role": "web"}}, **given))
-    answer = await server.call("update", "auth/token/renew-self", token=ID)
-    assert answer.auth["lease_duration"] == 1234
+    fields = {"path": "auth/login/login/ann", "meta": {"username": "ann"}}
+    await adopt(server, token(ID, auth={"internal_data": {"role": "web"}}, **fields))
+    response = await server.call("update", "auth/token/renew-self", token=ID)
+    assert response.auth["lease_duration"] == 1234
 
 
 async def test_token_roles(server):
@@ -175,19 +177,19 @@ async def test_token_roles(server):
         "period": 0, "path_suffix": "", "renewable": True, "explicit_max_ttl": 60 * SECOND, "bound_cidrs": None,
         "allowed_entity_aliases": None,
     }})  # fmt: skip
-    shown = (await server.call("read", "auth/token/roles/ci")).data
+    role = (await server.call("read", "auth/token/roles/ci")).data
     expected = {"token_period": 86400, "token_explicit_max_ttl": 60, "explicit_max_ttl": 60, "orphan": True,
                 "token_type": "default-service", "allowed_policies": ("app",), "allowed_policies_glob": ("x*",),
                 "renewable": True, "allowed_entity_aliases": None, "token_no_default_policy": True}  # fmt: skip
-    assert {key: shown[key] for key in expected} == expected
-    made = await server.call("update", "auth/token/create/ci")
-    assert (made.auth["token_policies"], made.auth["orphan"]) == (("app",), True)
+    assert {key: role[key] for key in expected} == expected
+    created = await server.call("update", "auth/token/create/ci")
+    assert (created.auth["token_policies"], created.auth["orphan"]) == (("app",), True)
 
 
 async def test_what_has_a_limit_of_a_newer_version_is_left_out(server):
     role = {"name": "ci", "orphan": True, "allowed_moons": ["io"]}
     report = await adopt(server, {**token(ID, bound_moons=["io"]), "sys/token/roles/ci": role})
-    assert {each.why for each in report.left} == {
+    assert {skipped.why for skipped in report.left} == {
         f"it would allow more than before: this server does not know {name}"
         for name in ("allowed_moons", "bound_moons")
     }
@@ -199,9 +201,14 @@ async def test_what_has_a_limit_of_a_newer_version_is_left_out(server):
 async def test_batch_tokens_work_until_they_end(server, prefix):
     await adopt(server, {})
     text = batch(prefix, f6=[{1: "a", 2: "b"}], f15=["127.0.0.0/8"])
-    shown = await itself(server, text)
-    assert (shown["type"], shown["ttl"], shown["meta"], shown["policies"]) == ("batch", 3000, {"a": "b"}, ("default",))
-    assert shown["bound_cidrs"] == ["127.0.0.0/8"]
+    lookup = await itself(server, text)
+    assert (lookup["type"], lookup["ttl"], lookup["meta"], lookup["policies"]) == (
+        "batch",
+        3000,
+        {"a": "b"},
+        ("default",),
+    )
+    assert lookup["bound_cidrs"] == ["127.0.0.0/8"]
     with pytest.raises(InvalidRequest, match="batch tokens cannot be revoked"):
         await server.call("update", "auth/token/revoke", {"token": text})
     server.clock.advance(3000)
@@ -229,7 +236,7 @@ async def test_wrong_batch_tokens_are_refused(server, text):
 
 async def test_what_is_taken_over_in_part_is_reported(server):
     report = await adopt(server, token(ID, policies=["control-group"]) | token(OWN_ID, inline_policy="path {}"))
-    assert {each.path: each.why for each in report.left} == {
+    assert {skipped.path: skipped.why for skipped in report.left} == {
         f"auth/token/accessors/{accessor(ID)}": "it stands for a request that waits for approvals, which must be made "
         "again",
         f"auth/token/accessors/{accessor(OWN_ID)}": "the token is taken over without its inline policy",
@@ -239,7 +246,7 @@ async def test_what_is_taken_over_in_part_is_reported(server):
 
 async def test_an_unknown_form_of_a_token_is_reported(server):
     report = await adopt(server, token(ID, explicit_max_ttl="long") | token(OWN_ID))
-    assert [(each.path, each.why) for each in report.left] == [
+    assert [(skipped.path, skipped.why) for skipped in report.left] == [
         (f"auth/token/accessors/{accessor(ID)}", "its data has an unknown form")
     ]
     assert await server.alive(OWN_ID)
@@ -251,8 +258,8 @@ async def test_everything_is_still_there_after_a_restart(server):
     await server.unseal()
     assert (await itself(server, signed(VAULT_ID)))["accessor"] == accessor(VAULT_ID)
     assert (await itself(server, batch()))["type"] == "batch"
-    shown = await server.call("update", "auth/token/lookup-accessor", {"accessor": accessor(VAULT_ID)}, token=ID)
-    assert shown.data["creation_time"] == CREATED < NOW
+    lookup = await server.call("update", "auth/token/lookup-accessor", {"accessor": accessor(VAULT_ID)}, token=ID)
+    assert lookup.data["creation_time"] == CREATED < NOW
 
 
 async def test_everything_is_still_there_after_a_restore(tmp_path):

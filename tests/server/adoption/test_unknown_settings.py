@@ -1,4 +1,6 @@
-"""Roles of newer servers can have limits that this server does not know. Without them, a role would allow more."""
+"""Roles from newer servers can have restrictions that this server does not support. Dropping them would make a role
+more permissive.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +35,7 @@ async def test_a_role_with_an_unknown_limit_is_not_taken_over(engine):
     server = await Server().start()
     report = await adopt_mount(server, engine, ROLES[engine])
     assert len(report.left) == len(ROLES[engine])
-    assert {each.why for each in report.left} == {
+    assert {skipped.why for skipped in report.left} == {
         "it would allow more than before: this server does not know allowed_moons"
     }
     await server.seal()

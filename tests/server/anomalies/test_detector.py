@@ -1,4 +1,4 @@
-"""The detector finds planted cases in made traffic, in bounded memory."""
+"""The detector finds planted anomalies in synthetic traffic, using bounded memory."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ START = 1_750_000_000.0
 
 
 def test_precision_and_recall_are_as_stated():
-    found = score(range(2), size=8)
-    assert found.precision >= 0.7, found.false
-    assert found.recall >= 0.65, found.missed
+    scores = score(range(2), size=8)
+    assert scores.precision >= 0.7, scores.false
+    assert scores.recall >= 0.65, scores.missed
 
 
 def known_after(count: int) -> int:
-    """The size of what a detector knows after so many requests, all of different clients for different paths."""
+    """Return the serialized size of a detector's state after ``count`` requests, each with its own client and path."""
     detector = Detector()
     for access in different(count):
         if detector.is_over(access.time):
@@ -37,19 +37,19 @@ def test_memory_does_not_grow_with_the_number_of_requests(monkeypatch):
 
 
 def test_addresses_without_a_token_do_not_displace_clients(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Many may read what is public, such as the certificate of an authority."""
+    """Many anonymous clients may read public data, such as a CA certificate."""
     monkeypatch.setattr(module, "_MOST_STRANGERS", 2)
     monkeypatch.setattr(module, "MOST_KNOWN", 10)
     usual = [read(hour * 3600) for hour in range(100)]
-    strangers = [read(hour * 3600 + 1, client="")._replace(address=f"10.1.0.{hour}") for hour in range(100)]
-    accesses = sorted([*usual, *strangers, read(360_000, "new")])
-    assert [(each.kind, each.identity) for each in findings(accesses)] == [("path", "app")]
+    anonymous = [read(hour * 3600 + 1, client="")._replace(address=f"10.1.0.{hour}") for hour in range(100)]
+    accesses = sorted([*usual, *anonymous, read(360_000, "new")])
+    assert [(finding.kind, finding.identity) for finding in findings(accesses)] == [("path", "app")]
 
 
-def read(time: float, path: str = "a", client: str = "app", **more: object) -> Access:
+def read(time: float, path: str = "a", client: str = "app", **overrides: object) -> Access:
     return Access(
         START + time, "", client, "read", "", f"secret/data/{path}", "secret/", "10.0.0.1", read=True
-    )._replace(**more)
+    )._replace(**overrides)
 
 
 @pytest.fixture
@@ -61,28 +61,30 @@ def usual() -> list[Access]:
 def test_a_new_secret_can_have_new_readers(usual):
     created = read(359_000, "new", "deployer", operation="create", read=False)
     assert list(findings([*usual, created, read(360_000, "new")])) == []
-    assert [each.kind for each in findings([*usual, read(360_000, "new")])] == ["path"]
+    assert [finding.kind for finding in findings([*usual, read(360_000, "new")])] == ["path"]
 
 
 def test_a_rate_is_compared_with_that_client_s_highest(usual):
     burst = [read(360_000 + second / 10) for second in range(120)]
-    (found,) = findings([*usual, *burst])
-    assert found.reason == "120 requests in 5 minutes; before, there were never more than 2"
+    (finding,) = findings([*usual, *burst])
+    assert finding.reason == "120 requests in 5 minutes; before, there were never more than 2"
     assert list(findings([*usual, *burst[:99]])) == []
-    assert list(findings([*usual, *burst, *(each._replace(time=each.time + 7200) for each in burst)])) == [found]
+    assert list(findings([*usual, *burst, *(access._replace(time=access.time + 7200) for access in burst)])) == [
+        finding
+    ]
 
 
 def test_when_all_clients_are_busy_none_is_unusual(usual):
     names = [f"app-{number}" for number in range(6)]
-    before = sorted(each._replace(name=name) for each in usual for name in names)
+    before = sorted(access._replace(name=name) for access in usual for name in names)
     after = sorted(read(360_000 + second / 10, client=name) for second in range(120) for name in names)
     assert list(findings([*before, *after])) == []
 
 
 def test_a_wrong_time_in_a_log_does_not_stop_the_detector(usual):
     wrong = read(1e9, "b")
-    found = findings([*usual[:50], wrong, *usual[50:], read(360_000, "new")])
-    assert [(rfc3339(each.time), each.kind) for each in found] == [("2025-06-19T19:06:40Z", "path")]
+    anomalies = findings([*usual[:50], wrong, *usual[50:], read(360_000, "new")])
+    assert [(rfc3339(finding.time), finding.kind) for finding in anomalies] == [("2025-06-19T19:06:40Z", "path")]
 
 
 def test_strangers_do_not_displace_clients(usual):
@@ -90,4 +92,4 @@ def test_strangers_do_not_displace_clients(usual):
         read(358_000 + n / 100, client="", address=f"10.{n >> 8}.{n & 255}.1", refused=True, read=False)
         for n in range(12_000)
     ]
-    assert [each.kind for each in findings([*usual, *flood, read(360_000, "new")])] == ["path"]
+    assert [finding.kind for finding in findings([*usual, *flood, read(360_000, "new")])] == ["path"]

@@ -1,4 +1,4 @@
-"""Logs are read as they are found on disks: compressed, rotated, torn, and with other text in them."""
+"""Audit logs are read as they are found on disk: compressed, rotated, truncated, or mixed with other text."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ def test_compressed_files_are_recognized_by_their_content(tmp_path, compress):
 
 def test_rotated_files_and_those_of_other_nodes_are_merged_by_time(tmp_path):
     for name, seconds in (("new", (4, 5)), ("old", (0, 1, 2)), ("other", (1.5, 4.5))):
-        (tmp_path / name).write_bytes(b"".join(line(START + each, path=f"secret/data/{each}") for each in seconds))
+        (tmp_path / name).write_bytes(
+            b"".join(line(START + second, path=f"secret/data/{second}") for second in seconds)
+        )
     assert paths(tmp_path / "new", tmp_path / "old", tmp_path / "other") == ["0", "1", "1.5", "2", "4", "4.5", "5"]
 
 
@@ -45,9 +47,9 @@ def test_text_around_entries_does_not_matter(tmp_path):
 
 
 def test_logs_of_containers(tmp_path):
-    entries = [each.decode() for each in LINES.splitlines()]
+    entries = [entry.decode() for entry in LINES.splitlines()]
     pieces = [("stdout", entries[0][:200]), ("stderr", "core: unsealed\n"), ("stdout", entries[0][200:] + "\n")]
-    pieces += [("stdout", each + "\n") for each in entries[1:]]
+    pieces += [("stdout", entry + "\n") for entry in entries[1:]]
     docker = tmp_path / "docker.log"
     docker.write_bytes(b"".join(orjson.dumps({"log": text, "stream": name}) + b"\n" for name, text in pieces))
     kubernetes = tmp_path / "0.log"
@@ -109,8 +111,11 @@ def test_readers_of_a_secret_are_found():
     ]  # fmt: skip
     for access in map(log_module.parse, map(json.loads, log)):
         readers.see(access)
-    found = [(each.last.name, each.last.address, each.last.time - START, each.reads) for each in readers.newest_first()]
-    assert found == [
+    summary = [
+        (reader.last.name, reader.last.address, reader.last.time - START, reader.reads)
+        for reader in readers.newest_first()
+    ]
+    assert summary == [
         ("userpass-alice", "10.9.9.9", 3, 1),
         ("userpass-alice", "10.0.0.1", 2, 2),
         ("userpass-bob", "10.0.0.1", 1, 1),
@@ -125,7 +130,7 @@ def test_readers_of_a_folder_are_found(folder, reads):
     readers = Readers(folder)
     for path in ("secret/data/team/a", "secret/data/team/b/c", "secret/data/teams", "other/data/team/a"):
         readers.see(log_module.parse(json.loads(line(path=path))))
-    assert [each.reads for each in readers.newest_first()] == [reads]
+    assert [reader.reads for reader in readers.newest_first()] == [reads]
 
 
 async def test_whoever_waits_for_an_approval_has_read_nothing(audited):
@@ -140,13 +145,13 @@ async def test_whoever_waits_for_an_approval_has_read_nothing(audited):
 
 
 def test_the_last_requests_are_found_from_the_end(tmp_path, monkeypatch):
-    monkeypatch.setattr(log_module, "_BLOCK", 700)  # an entry is about half of that
+    monkeypatch.setattr(log_module, "_BLOCK", 700)  # An entry is about half this size.
     names = ["x", "y", "x", "z" * 2000, "x", "y"]
     for file, start in (("old", 0), ("new", 10)):
         lines = [line(START + start + n, path=f"secret/data/{name}") for n, name in enumerate(names)]
         (tmp_path / file).write_bytes(b"".join(lines))
-    found = last_requests([tmp_path / "new", tmp_path / "old", tmp_path / "missing"], "secret/data/x")
-    assert [access.time - START for access in islice(found, 5)] == [14, 12, 10, 4, 2]
+    accesses = last_requests([tmp_path / "new", tmp_path / "old", tmp_path / "missing"], "secret/data/x")
+    assert [access.time - START for access in islice(accesses, 5)] == [14, 12, 10, 4, 2]
 
 
 async def test_the_server_s_own_entries_say_who_has_read(audited):
@@ -163,8 +168,8 @@ async def test_the_server_s_own_entries_say_who_has_read(audited):
     for entry in audited.entries():
         if (access := log_module.parse(entry)) is not None:
             readers.see(access)
-    found = [(each.last.name, each.last.address, each.reads) for each in readers.newest_first()]
-    assert found == [("root", "127.0.0.1", 1), ("token-backup (p)", "192.0.2.7", 1)]
+    summary = [(reader.last.name, reader.last.address, reader.reads) for reader in readers.newest_first()]
+    assert summary == [("root", "127.0.0.1", 1), ("token-backup (p)", "192.0.2.7", 1)]
 
 
 async def test_reads_of_very_many_values_are_found(audited):

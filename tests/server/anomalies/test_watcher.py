@@ -1,4 +1,4 @@
-"""A server notices what is unusual about its own requests, and remembers its clients."""
+"""A server detects anomalies in its own requests, and persists what it has learned about its clients."""
 
 from __future__ import annotations
 
@@ -31,24 +31,26 @@ async def server():
 
 
 async def reads(server, token, *names, address="10.0.0.1"):
+    """Read the named secrets, and let the detector process the requests."""
     for name in names:
         await server.call("read", f"kv-v2/data/{name}", token=token, remote_address=address)
     await server.core.anomalies.process()
 
 
 async def learn(server, token, days=4):
+    """Simulate ``days`` of normal hourly reads, from which the detector learns a baseline."""
     for _ in range(days * 24):
         server.clock.advance(HOUR)
         await reads(server, token, "a", "b")
 
 
 async def found(server):
-    """What was unusual until now, as kind, identity, address and reason."""
+    """Close the current period and return the anomalies so far, as kind, identity, address and reason."""
     await server.core.anomalies.process()
     server.clock.advance(HOUR)
     await server.core.anomalies.process()
-    shown = (await server.call("read", "sys/anomalies")).data["anomalies"]
-    return [(each["kind"], each["identity"], each["address"], each["reason"]) for each in shown]
+    anomalies = (await server.call("read", "sys/anomalies")).data["anomalies"]
+    return [(anomaly["kind"], anomaly["identity"], anomaly["address"], anomaly["reason"]) for anomaly in anomalies]
 
 
 async def test_a_finding_is_an_event_a_metric_and_a_line_in_the_log(server, caplog):
@@ -66,7 +68,7 @@ async def test_a_finding_is_an_event_a_metric_and_a_line_in_the_log(server, capl
                        "private networks")  # fmt: skip
     assert [record.getMessage() for record in caplog.records] == [f"unusual: {path[3]}", f"unusual: {network[3]}"]
     assert caplog.records[0].values == {"kind": "path", "identity": "token-app (app)", "address": "8.8.8.8"}
-    counted = {(each.key.name, each.key.labels): each.value for each in server.core.metrics.all_counters()}
+    counted = {(counter.key.name, counter.key.labels): counter.value for counter in server.core.metrics.all_counters()}
     assert counted["audit.anomaly", (("kind", "path"),)] == 1
 
 
@@ -90,7 +92,7 @@ async def test_requests_to_worker_processes_are_counted(server):
     refused = Access(server.clock.time(), "", "app", "read", "", "kv-v2/data/a", "kv-v2/", "10.0.0.1", refused=True)
     message = orjson.loads(orjson.dumps(["answered", [[tuple(refused), 3]]]))
     Workers.heard(SimpleNamespace(_core=server.core), message, -1)
-    assert [each[0] for each in await found(server)] == ["refusals"]
+    assert [anomaly[0] for anomaly in await found(server)] == ["refusals"]
 
 
 async def test_a_restarted_server_still_knows_its_clients(server):
@@ -103,7 +105,7 @@ async def test_a_restarted_server_still_knows_its_clients(server):
     await restarted.unseal()
     await restarted.core.anomalies.loaded.wait()
     await reads(restarted, token, "a", "b", "x")
-    assert [each[0] for each in await found(restarted)] == ["path"]
+    assert [anomaly[0] for anomaly in await found(restarted)] == ["path"]
     await restarted.seal()
 
 

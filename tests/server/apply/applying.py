@@ -1,4 +1,4 @@
-"""Applies files to a whole server in this process."""
+"""Helpers that apply declarative configuration to an in-process server."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from caveau.tests.server.harness import Server
 
 
 class Stopped(BaseException):
-    """The process ended."""
+    """Simulates that the process exited."""
 
 
 class Counting(OwnApi):
-    """Counts the writes, and ends before the one with the number ``last``."""
+    """An API client that counts writes, and raises ``Stopped`` before write number ``last``."""
 
     def __init__(self, server: Server, last: int = -1) -> None:
         super().__init__(server.core.handle, server.root)
@@ -36,7 +36,7 @@ class Counting(OwnApi):
 
 
 class Home:
-    """A folder, and the server that gets what is in it."""
+    """A configuration directory, and the server that it is applied to."""
 
     def __init__(self, server: Server, folder: Path) -> None:
         self.server = server
@@ -44,35 +44,40 @@ class Home:
         self._files: dict[str, str] = {}
 
     def file(self, name: str, text: str) -> Home:
+        """Add or replace a configuration file, and return ``self`` for chaining."""
         self._files[name] = text
         return self
 
     async def plan(self, **variables: Any) -> list[str]:
-        """What would change, as ``create sys/mounts/kv`` or ``update auth/userpass/users/ann: password``."""
-        found = await Applier(Counting(self.server), await self.load(variables)).plan()
-        assert found.problems == []
-        return [_line(each) for each in found.changes]
+        """Return the planned changes, such as ``create sys/mounts/kv`` or ``update auth/userpass/users/ann:
+        password``.
+        """
+        plan = await Applier(Counting(self.server), await self.load(variables)).plan()
+        assert plan.problems == []
+        return [_line(change) for change in plan.changes]
 
     async def losses(self) -> dict[str, str]:
-        """What would be gone with each object that would be deleted."""
-        found = await Applier(Counting(self.server), await self.load({})).plan()
-        return {each.name: each.loses for each in found.changes if each.action == "delete"}
+        """Return what each planned deletion would lose, by object name."""
+        plan = await Applier(Counting(self.server), await self.load({})).plan()
+        return {change.name: change.loses for change in plan.changes if change.action == "delete"}
 
     async def apply(self, last: int = -1, **variables: Any) -> list[str]:
-        """What has changed. Ends before the write with the number ``last``. Raises Refused."""
-        made: list[str] = []
-        folder = await self.load(variables)
-        applier = Applier(Counting(self.server, last), folder, lambda each: made.append(_line(each)))
-        found = await applier.plan()
-        if problems := found.problems + await applier.apply(found):
+        """Apply the files and return the changes, stopping before write number ``last``. Raises an error if any object
+        is rejected.
+        """
+        changes: list[str] = []
+        files = await self.load(variables)
+        applier = Applier(Counting(self.server, last), files, lambda change: changes.append(_line(change)))
+        plan = await applier.plan()
+        if problems := plan.problems + await applier.apply(plan):
             raise Refused("\n".join(map(str, problems)), 400)
-        return made
+        return changes
 
     async def refusals(self) -> list[tuple[str, str]]:
-        """Apply the files, and return the objects that the server refuses, with its reasons."""
+        """Apply the files, and return the objects that the server rejects, with the reasons."""
         applier = Applier(Counting(self.server), await self.load({}))
-        found = await applier.plan()
-        return [(each.name, each.reason) for each in found.problems + await applier.apply(found)]
+        plan = await applier.plan()
+        return [(problem.name, problem.reason) for problem in plan.problems + await applier.apply(plan)]
 
     async def read(self, path: str, token: str = "") -> dict[str, Any] | None:
         return await OwnApi(self.server.core.handle, token or self.server.root).read(path)
@@ -81,6 +86,8 @@ class Home:
         return list(await OwnApi(self.server.core.handle, self.server.root).list(path))
 
     async def load(self, variables: Mapping[str, Any] = {}) -> Folder:
+        """Write the files to the directory and parse them."""
+
         def load_() -> Folder:
             for name, text in self._files.items():
                 path = self._folder / name

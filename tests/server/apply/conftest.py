@@ -27,7 +27,7 @@ async def watched(tmp_path: Path) -> Watched:
 
 @pytest.fixture
 def everything(tmp_path: Path) -> str:
-    """``everything.yaml`` with a certificate, paths below ``tmp_path``, and an address where nobody answers."""
+    """Return ``everything.yaml`` with a certificate, paths under ``tmp_path`` and an unreachable address filled in."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "CA")])
     now = datetime.datetime.now(datetime.UTC)
@@ -42,7 +42,7 @@ def everything(tmp_path: Path) -> str:
         "PUBLIC_KEY": key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo).decode(),
         "CERTIFICATE": certificate.public_bytes(pem).decode(),
     }
-    found = Path(__file__).with_name("everything.yaml").read_text().replace("NOWHERE", NOWHERE)
-    for word, value in values.items():
-        found = found.replace(word, '"' + value.replace("\n", "\\n") + '"')
-    return found
+    text = Path(__file__).with_name("everything.yaml").read_text().replace("NOWHERE", NOWHERE)
+    for placeholder, value in values.items():
+        text = text.replace(placeholder, '"' + value.replace("\n", "\\n") + '"')
+    return text

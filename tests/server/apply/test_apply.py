@@ -1,4 +1,4 @@
-"""What people notice when they describe a server in files."""
+"""The user-visible behaviour of declarative configuration."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ ca/root/generate/internal: {common_name: Home, issuer_name: home}
 
 
 async def log_in(home: Home, password: str) -> list[str]:
-    answer = await home.server.call("update", "auth/userpass/login/ann", {"password": password}, token="")
-    return answer.auth["policies"]
+    response = await home.server.call("update", "auth/userpass/login/ann", {"password": password}, token="")
+    return response.auth["policies"]
 
 
 async def test_a_new_server_gets_everything_in_the_files(home: Home):
@@ -75,13 +75,13 @@ async def test_a_change_by_hand_is_shown_and_mended(home: Home):
     await home.server.call("update", "auth/userpass/users/ann", {"token_ttl": "5h"})
     await home.server.call("update", "shop/data/db", {"data": {"user": "eve"}})
     await home.server.call("delete", "sys/policies/acl/shop")
-    wanted = [
+    expected = [
         "create sys/policies/acl/shop",
         "update auth/userpass/users/ann: token_ttl",
         "update shop/db: password, user",
     ]
-    assert sorted(await home.plan()) == wanted
-    assert sorted(await home.apply()) == wanted
+    assert sorted(await home.plan()) == expected
+    assert sorted(await home.apply()) == expected
     assert await home.plan() == []
 
 
@@ -118,8 +118,8 @@ async def test_a_second_factor_keeps_its_limit_of_attempts(home: Home):
     limit = {"method_name": "phone", "issuer": "Home", "max_validation_attempts": 2}
     await home.server.call("update", f"identity/mfa/method/totp/{id}", limit)
     assert await home.file("mfa.yaml", method % "Shop").apply() == ["update identity/mfa/method/totp phone: issuer"]
-    found = await home.read(f"identity/mfa/method/totp/{id}") or {}
-    assert (found["issuer"], found["max_validation_attempts"]) == ("Shop", 2)
+    config = await home.read(f"identity/mfa/method/totp/{id}") or {}
+    assert (config["issuer"], config["max_validation_attempts"]) == ("Shop", 2)
 
 
 async def test_requests_are_still_audited_if_a_changed_device_is_refused(home: Home, tmp_path: Path):
@@ -196,9 +196,9 @@ async def test_what_is_missing_below_an_owned_path_is_deleted(home: Home):
     await home.server.call("update", "shop/data/old/db", {"data": {"a": "b"}})
     await home.server.policy("old", 'path "x" {}')
     await home.server.call("update", "auth/userpass/users/eve", {"password": "x"})
-    wanted = ["delete auth/userpass/users/eve", "delete shop/old/db", "delete sys/policies/acl/old"]
-    assert sorted(await home.plan()) == wanted
-    assert sorted(await home.apply()) == wanted
+    expected = ["delete auth/userpass/users/eve", "delete shop/old/db", "delete sys/policies/acl/old"]
+    assert sorted(await home.plan()) == expected
+    assert sorted(await home.apply()) == expected
     assert await home.plan() == []
 
 
@@ -210,7 +210,7 @@ async def test_a_path_with_several_kinds_of_objects_can_be_owned(home: Home):
 
 
 async def test_mounts_that_a_server_has_by_itself_are_in_no_file(home: Home):
-    """Vault 2 has one that Caveau does not have."""
+    """Vault 2 has a built-in mount that Caveau does not have."""
     home.server.core.own_engines["agent_registry"] = Cubbyhole
     await enable(home.server.tenant, MountEntry.new("agent-registry/", "agent_registry"))
     home.file("owned.yaml", "owns: sys/mounts")
@@ -219,7 +219,7 @@ async def test_mounts_that_a_server_has_by_itself_are_in_no_file(home: Home):
 
 @pytest.mark.parametrize("kept", [0, 86400])
 async def test_what_each_deletion_loses(tmp_path: Path, kept: float):
-    """A watched folder waits, or leaves it to people, if this is more than nothing."""
+    """If a deletion would lose anything, the directory watcher delays it or leaves it to an operator."""
     server = await Server(keep_deleted_for=kept).start(("kv-v1", "kv-v2", "transit", "totp", "pki"))
     for path, fields in {
         "sys/auth/userpass": {"type": "userpass"}, "auth/userpass/users/ann": {"password": "x"},
@@ -289,12 +289,12 @@ async def test_a_secret_that_is_only_on_the_server_is_not_removed(home: Home):
 
 async def test_an_authority_is_imported_once(home: Home):
     await home.file("a.yaml", "sys/mounts/ca: {type: pki}").apply()
-    made = await home.server.call("update", "ca/root/generate/exported", {"common_name": "Home", "key_type": "ec"})
-    pem = f"{made.data['private_key']}\n{made.data['certificate']}\n"
+    generated = await home.server.call("update", "ca/root/generate/exported", {"common_name": "Home", "key_type": "ec"})
+    pem = f"{generated.data['private_key']}\n{generated.data['certificate']}\n"
     home.file("b.yaml", "sys/mounts/web: {type: pki}\nweb/config/ca: {pem_bundle: '@ca.pem'}").file("ca.pem", pem)
     assert await home.apply() == ["create sys/mounts/web", "create web/config/ca"]
     assert await home.plan() == []
-    assert (await home.read("web/issuer/default"))["certificate"].strip() == made.data["certificate"].strip()
+    assert (await home.read("web/issuer/default"))["certificate"].strip() == generated.data["certificate"].strip()
 
 
 @pytest.mark.parametrize(("mount", "path", "before", "after"), [
@@ -304,9 +304,9 @@ async def test_an_authority_is_imported_once(home: Home):
 ])  # fmt: skip
 async def test_a_generated_key_is_not_replaced(home: Home, mount, path, before, after):
     await home.file("a.yaml", f"sys/mounts/m: {{type: {mount}}}").file("b.yaml", f"m/{path}: {before}").apply()
-    made = await home.server.plain()
+    stored = await home.server.plain()
     assert await home.file("b.yaml", f"m/{path}: {after}").apply() == []
-    assert await home.server.plain() == made
+    assert await home.server.plain() == stored
 
 
 async def test_who_may_not_compare_passwords_learns_what_is_missing(home: Home):

@@ -1,4 +1,4 @@
-"""What looks like a copy that is under way, and what does not."""
+"""Detection of file copies that are still in progress."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""All kinds of objects, of all engines and auth methods, can be described."""
+"""Declarative configuration supports every kind of object, in all engines and auth methods."""
 
 from __future__ import annotations
 
@@ -25,21 +25,22 @@ HIDDEN = {
     "nomad/config/access",
     "totp/keys/ann",
 }
-"""Objects that need a password or a key, which the old server does not show."""
+"""Objects that need a password or a key, which the source server does not return."""
 
 
-async def exported(server: Server, folder: Path) -> Home:
+async def exported(server: Server, directory: Path) -> Home:
+    """Export the server's configuration and secrets to ``directory``, and return a harness for those files."""
     exporter = Exporter(OwnApi(server.core.handle, server.root))
-    await asyncio.to_thread(write_files, folder, await exporter.files(), 0o644)
-    await asyncio.to_thread(write_files, folder, escaped(await exporter.secrets()), 0o600)
-    return Home(server, folder)
+    await asyncio.to_thread(write_files, directory, await exporter.files(), 0o644)
+    await asyncio.to_thread(write_files, directory, escaped(await exporter.secrets()), 0o600)
+    return Home(server, directory)
 
 
-def described(folder: Path) -> dict[str, Any]:
-    """All objects in the files, by file and path."""
+def described(directory: Path) -> dict[str, Any]:
+    """Return all objects that the files declare, keyed by file and path."""
     return {
-        f"{path.relative_to(folder)}: {name}": fields
-        for path in folder.rglob("*.yaml")
+        f"{path.relative_to(directory)}: {name}": fields
+        for path in directory.rglob("*.yaml")
         for name, fields in yaml.safe_load(path.read_text()).items()
         if name not in HIDDEN
     }
@@ -49,8 +50,8 @@ async def test_a_server_with_namespaces_is_exported(tmp_path: Path):
     server = await Server().start()
     await server.call("update", "sys/namespaces/team", {"custom_metadata": {"owner": "ann"}})
     home = await exported(server, tmp_path)
-    found = await asyncio.to_thread(described, tmp_path)
-    assert found["server.yaml: sys/namespaces/team"] == {"custom_metadata": {"owner": "ann"}}
+    objects = await asyncio.to_thread(described, tmp_path)
+    assert objects["server.yaml: sys/namespaces/team"] == {"custom_metadata": {"owner": "ann"}}
     assert await home.plan() == []
 
 
@@ -62,16 +63,21 @@ async def test_names_that_look_like_references_are_exported(tmp_path: Path):
 
 async def test_secrets_that_the_server_shows_are_not_exported(tmp_path: Path):
     server = await Server().start(("database",))
-    connection = {"plugin_name": "postgresql-database-plugin", "connection_url": f"postgresql://{{{{username}}}}@{NOWHERE}/shop",
-                  "username": "vault", "tls_certificate_key": "hunter2", "verify_connection": False}  # fmt: skip
+    connection = {
+        "plugin_name": "postgresql-database-plugin",
+        "connection_url": f"postgresql://{{{{username}}}}@{NOWHERE}/shop",
+        "username": "vault",
+        "tls_certificate_key": "hunter2",
+        "verify_connection": False,
+    }
     await server.call("update", "database/config/shop", connection)
     options = {"file_path": str(tmp_path / "audit.log"), "headers": '{"Authorization": "hunter3"}'}
     await server.call("update", "sys/audit/file", {"type": "file", "options": options})
     home = await exported(server, tmp_path / "files")
-    found = str(await asyncio.to_thread(described, tmp_path / "files"))
-    assert "postgresql-database-plugin" in found
-    assert "audit.log" in found
-    assert "hunter" not in found
+    objects = str(await asyncio.to_thread(described, tmp_path / "files"))
+    assert "postgresql-database-plugin" in objects
+    assert "audit.log" in objects
+    assert "hunter" not in objects
     assert await home.plan() == []
 
 
@@ -96,14 +102,14 @@ async def test_limits_that_are_easily_overlooked_are_exported(tmp_path: Path):
     entity = (await server.call("update", "auth/userpass/login/ann", {"password": "hunter2"})).auth["entity_id"]
     await server.call("update", f"identity/entity/id/{entity}", {"disabled": True})
     home = await exported(server, tmp_path)
-    found = await asyncio.to_thread(described, tmp_path)
+    objects = await asyncio.to_thread(described, tmp_path)
     for path, fields in written.items():
         file = {"sys": "server", "identity": "identity", "pki": "mounts/pki"}.get(
             path.partition("/")[0], path.rpartition("/")[0]
         )
-        assert found[f"{file}.yaml: {path}"].items() >= fields.items()
-    assert found["auth/token.yaml: sys/auth/token"]["config"] == {"max_lease_ttl": 3600}
-    assert {"disabled": True} in found.values()
+        assert objects[f"{file}.yaml: {path}"].items() >= fields.items()
+    assert objects["auth/token.yaml: sys/auth/token"]["config"] == {"max_lease_ttl": 3600}
+    assert {"disabled": True} in objects.values()
     assert await home.plan() == []
 
 
@@ -116,10 +122,10 @@ async def test_a_second_run_changes_nothing_and_an_export_describes_the_same_ser
 
         await old.call(
             "update", "auth/userpass/login/ben", {"password": "hunter2"}, token=""
-        )  # which creates an entity
+        )  # The login creates an entity.
         assert await (await exported(old, tmp_path / "first")).plan() == []
-        refused = await Home(new, tmp_path / "first").refusals()
-        assert {name for name, _ in refused} == HIDDEN
+        rejected = await Home(new, tmp_path / "first").refusals()
+        assert {name for name, _ in rejected} == HIDDEN
         await exported(new, tmp_path / "second")
         first, second = [await asyncio.to_thread(described, tmp_path / name) for name in ("first", "second")]
         assert len(first) > 60

@@ -1,4 +1,4 @@
-"""The folder ``docs/examples/home/`` sets up a home as it says."""
+"""The example in ``docs/examples/home/`` sets up a home server as documented."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ async def test_a_new_server_becomes_a_home_by_one_command():
     assert await home.plan() == []
 
     role = "auth/approle/role/gitea"
-    made = (await server.call("update", f"{role}/secret-id")).data["secret_id"]
-    ids = {"role_id": (await server.call("read", f"{role}/role-id")).data["role_id"], "secret_id": made}
+    secret_id = (await server.call("update", f"{role}/secret-id")).data["secret_id"]
+    ids = {"role_id": (await server.call("read", f"{role}/role-id")).data["role_id"], "secret_id": secret_id}
     service = (await server.call("update", "auth/approle/login", ids, token="")).auth["client_token"]
     assert await home.read("services/data/gitea", service)
     with pytest.raises(PermissionDenied):

@@ -1,4 +1,4 @@
-"""A file that is missing in a watched folder is no order to delete data."""
+"""A file that goes missing from a watched directory must not cause data loss."""
 
 from __future__ import annotations
 
@@ -31,9 +31,11 @@ DAY = 24 * 60 * MINUTES
 RULES: dict[str, Any] = {"variables": {}, "interval": 15 * MINUTES}
 
 
-async def described(server: Server, place: Path, *files: tuple[str, str], **config: Any) -> Watched:
-    """A watched folder that was applied, and to whose mounts clients have written."""
-    watched = Watched(server, place, **RULES, **config)
+async def described(server: Server, base_dir: Path, *files: tuple[str, str], **config: Any) -> Watched:
+    """Set up a watched directory with ``files`` and apply it. If it declares the ``shop`` mount, write a secret
+    there.
+    """
+    watched = Watched(server, base_dir, **RULES, **config)
     await watched.check_out(OWNS)
     await watched.change(*files)
     assert (await watched.look())["state"] == "same"
@@ -43,13 +45,13 @@ async def described(server: Server, place: Path, *files: tuple[str, str], **conf
 
 
 async def has(server: Server, path: str) -> bool:
-    """Whether there is something at ``path``."""
+    """Return whether an object exists at ``path``."""
     return await OwnApi(server.core.handle, server.root).read(path) is not None
 
 
 def waiting(status: dict[str, Any]) -> dict[str, str]:
-    """When each object is deleted, or why it is not."""
-    return {each["name"]: each["deleted_after"] or each["reason"] for each in status["deletions"]}
+    """Map each pending deletion to its scheduled time, or to the reason why it is blocked."""
+    return {deletion["name"]: deletion["deleted_after"] or deletion["reason"] for deletion in status["deletions"]}
 
 
 async def test_a_mount_that_could_not_be_restored_is_left_to_people(tmp_path: Path):
@@ -61,7 +63,7 @@ async def test_a_mount_that_could_not_be_restored_is_left_to_people(tmp_path: Pa
         "different", {"sys/mounts/shop": "its data could not be restored, so only you can delete it"},
     )  # fmt: skip
     assert await has(server, "shop/data/order")
-    await server.call("delete", "sys/mounts/shop")  # which is how somebody confirms it
+    await server.call("delete", "sys/mounts/shop")  # This is how an operator confirms the deletion.
     assert (await watched.wait(minutes=15))["state"] == "same"
 
 
@@ -71,24 +73,24 @@ async def test_a_mount_is_deleted_after_an_hour_and_can_be_restored(tmp_path: Pa
     watched = await described(server, tmp_path, SHOP)
     await watched.change((SHOP[0], ""))
     async with serving(server) as client, subscribed(client, "applied/*") as subscriber:
-        begun = server.clock.time()
-        (told,) = (await watched.look())["deletions"]
-        assert (told["name"], told["reason"]) == ("sys/mounts/shop", "")
+        start = server.clock.time()
+        (pending,) = (await watched.look())["deletions"]
+        assert (pending["name"], pending["reason"]) == ("sys/mounts/shop", "")
         ((kind, details),) = await subscriber.told(1)
         assert (kind, details["names"], details["deleted_after"]) == (
-            "applied/deletion", "sys/mounts/shop", told["deleted_after"],
+            "applied/deletion", "sys/mounts/shop", pending["deleted_after"],
         )  # fmt: skip
     gauges = {key.name: amount for key, amount in server.core.metrics.all_gauges()}
     assert gauges["apply.changes"] == 1
     await watched.wait(minutes=45)
     assert await has(server, "shop/data/order")
     status = await watched.wait(minutes=15)
-    assert server.clock.time() - begun == 60 * MINUTES
+    assert server.clock.time() - start == 60 * MINUTES
     assert (status["state"], status["changes"][0]["name"], status["deletions"]) == ("same", "sys/mounts/shop", [])
 
     (deletion,) = (await server.call("list", "sys/deletions")).data["keys"]
     await server.call("update", f"sys/deletions/{deletion}/restore")
-    await watched.wait(minutes=30)  # its hour begins again
+    await watched.wait(minutes=30)  # The one-hour grace period restarts.
     assert await has(server, "shop/data/order")
     await watched.change(SHOP)
     assert (await watched.wait(minutes=75))["state"] == "same"
@@ -112,7 +114,7 @@ async def test_a_person_whose_file_was_away_keeps_the_password(tmp_path: Path):
 
 @pytest.mark.slow
 async def test_an_object_may_have_been_away_before(tmp_path: Path):
-    """The time begins when it is missing again."""
+    """The grace period restarts each time the object goes missing."""
     server = await Server().start()
     watched = await described(server, tmp_path, ANN)
     for _ in range(3):
@@ -146,10 +148,10 @@ async def test_a_restart_neither_skips_nor_forgets_the_time(tmp_path: Path):
     await server.seal()
     await server.unseal()
     server.core.watched_folders.clear()
-    again = Watched(server, tmp_path, **RULES)
-    await again.wait(minutes=15)
+    restarted = Watched(server, tmp_path, **RULES)
+    await restarted.wait(minutes=15)
     assert await has(server, "auth/userpass/users/ann")
-    await again.wait(minutes=15)
+    await restarted.wait(minutes=15)
     assert not await has(server, "auth/userpass/users/ann")
 
 
@@ -158,7 +160,7 @@ async def test_time_in_which_nobody_has_looked_does_not_count(tmp_path: Path):
     watched = await described(server, tmp_path, ANN)
     await watched.change((ANN[0], ""))
     await watched.wait(minutes=30)
-    await watched.look(after=DAY)  # such as in a snapshot, or on a machine that was off
+    await watched.look(after=DAY)  # As after restoring a snapshot, or on a machine that was switched off.
     await watched.wait(minutes=45)
     assert await has(server, "auth/userpass/users/ann")
 
@@ -178,27 +180,28 @@ async def test_another_node_that_leads_continues(tmp_path: Path):
         assert (second.watcher.status.state, second.watcher.status.kept) == ("same", ())
 
 
-def _git(folder: Path, name: str) -> Path:
-    subprocess.run(["git", "init", "-q", folder.parent], check=True)  # the folder is a part of the repository
-    return folder.parent / ".git" / name
+def _git(directory: Path, name: str) -> Path:
+    # The watched directory is a subdirectory of the repository.
+    subprocess.run(["git", "init", "-q", directory.parent], check=True)
+    return directory.parent / ".git" / name
 
 
-def _worktree(folder: Path) -> Path:
-    """As git-sync has."""
-    state = folder.parent / "elsewhere"
+def _worktree(directory: Path) -> Path:
+    """Make the directory a Git worktree, as git-sync does, and return the path of its lock file."""
+    state = directory.parent / "elsewhere"
     state.mkdir()
-    (folder / ".git").write_text(f"gitdir: {state}\n")
+    (directory / ".git").write_text(f"gitdir: {state}\n")
     return state / "index.lock"
 
 
 @pytest.mark.parametrize(
     ("sign", "reason"),
     [
-        (lambda folder: _git(folder, "index.lock"), "a Git command is not finished"),
-        (lambda folder: _git(folder, "rebase-merge"), "a Git command is not finished"),
+        (lambda directory: _git(directory, "index.lock"), "a Git command is not finished"),
+        (lambda directory: _git(directory, "rebase-merge"), "a Git command is not finished"),
         (_worktree, "a Git command is not finished"),
-        (lambda folder: folder / ".shop.yaml.x7Kp2q", "a file is being copied"),  # by rsync
-        (lambda folder: folder / ".syncthing.shop.yaml.tmp", "a file is being copied"),
+        (lambda directory: directory / ".shop.yaml.x7Kp2q", "a file is being copied"),  # The temporary file of rsync.
+        (lambda directory: directory / ".syncthing.shop.yaml.tmp", "a file is being copied"),
     ],
     ids=["checkout", "rebase", "git-sync", "rsync", "syncthing"],
 )
@@ -206,15 +209,15 @@ async def test_nothing_is_deleted_while_files_are_being_replaced(tmp_path: Path,
     guests = ("guests.yaml", "sys/policies/acl/friends: {policy: 'path \"x\" {}'}")
     server = await Server(keep_deleted_for=DAY).start()
     watched = await described(server, tmp_path, SHOP, guests)
-    folder = await asyncio.to_thread((tmp_path / "current").resolve)
-    file = await asyncio.to_thread(sign, folder)
+    directory = await asyncio.to_thread((tmp_path / "current").resolve)
+    file = await asyncio.to_thread(sign, directory)
     await asyncio.to_thread(file.write_text, "")
     await watched.change((SHOP[0], ""), (guests[0], ""))
-    found = waiting(await watched.wait(minutes=75))
-    assert found.keys() == {"sys/mounts/shop", "sys/policies/acl/friends"}
-    assert all(each.startswith(f"{reason}: there is {file}") for each in found.values())
+    pending = waiting(await watched.wait(minutes=75))
+    assert pending.keys() == {"sys/mounts/shop", "sys/policies/acl/friends"}
+    assert all(message.startswith(f"{reason}: there is {file}") for message in pending.values())
     await asyncio.to_thread(file.unlink)
-    assert waiting(await watched.wait(minutes=15)).keys() == {"sys/mounts/shop"}  # its hour begins now
+    assert waiting(await watched.wait(minutes=15)).keys() == {"sys/mounts/shop"}  # Its grace period starts now.
     assert not await has(server, "sys/policies/acl/friends")
 
 
@@ -226,18 +229,18 @@ async def test_a_part_of_the_folder_that_is_not_mounted(tmp_path: Path):
     assert "people is empty, as if something were not mounted there" in waiting(status)["auth/userpass/users/ann"]
 
 
-def _unmount(folder: Path) -> None:
-    for file in folder.iterdir():
+def _unmount(directory: Path) -> None:
+    for file in directory.iterdir():
         file.unlink()
 
 
-def _break(folder: Path) -> None:
-    (folder / "home.yaml").write_text(OWNS + "shop: [")
+def _break(directory: Path) -> None:
+    (directory / "home.yaml").write_text(OWNS + "shop: [")
 
 
-def _nothing_but_owns(folder: Path) -> None:
-    _unmount(folder)
-    (folder / "owns.yaml").write_text("owns: [sys/mounts, auth/userpass]")
+def _nothing_but_owns(directory: Path) -> None:
+    _unmount(directory)
+    (directory / "owns.yaml").write_text("owns: [sys/mounts, auth/userpass]")
 
 
 @pytest.mark.parametrize(
@@ -246,7 +249,7 @@ def _nothing_but_owns(folder: Path) -> None:
         (_unmount, "no file describes anything. Is the folder mounted?"),
         (_nothing_but_owns, "no file describes anything"),
         (_break, "home.yaml:"),
-        (lambda folder: folder.rename(folder.parent / "away"), "cannot be read: No such file"),
+        (lambda directory: directory.rename(directory.parent / "away"), "cannot be read: No such file"),
     ],
     ids=["empty", "only owns", "mistake", "away"],
 )
@@ -265,13 +268,13 @@ async def test_a_folder_below_that_cannot_be_read_deletes_nothing(tmp_path: Path
     watched = await described(server, tmp_path, ("people/ann.yaml", ANN[1]))
     scan = os.scandir
 
-    def refuse(path: Any = ".") -> Any:
-        """As for everybody but root."""
+    def deny(path: Any = ".") -> Any:
+        """Fail as ``scandir`` does for every user but root."""
         if str(path).endswith("people"):
             raise PermissionError(13, "Permission denied", str(path))
         return scan(path)
 
-    monkeypatch.setattr(os, "scandir", refuse)
+    monkeypatch.setattr(os, "scandir", deny)
     status = await watched.wait(minutes=75)
     assert status["problems"][0].endswith("people cannot be read: Permission denied")
     assert await has(server, "auth/userpass/users/ann")
@@ -290,7 +293,7 @@ async def test_a_mistake_begins_the_hour_again(tmp_path: Path):
 
 
 async def test_the_audit_log_has_all_that_is_read_and_changed(tmp_path: Path):
-    """What the server does by itself takes the steps of every other request."""
+    """The watcher's own requests go through the same pipeline as all others."""
     server = await Server(keep_deleted_for=DAY).start()
     log = tmp_path / "audit.log"
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
@@ -298,9 +301,9 @@ async def test_the_audit_log_has_all_that_is_read_and_changed(tmp_path: Path):
     await watched.change((SHOP[0], ""), ("db.yaml", ""))
     await watched.wait(minutes=75)
     entries = map(orjson.loads, (await asyncio.to_thread(log.read_bytes)).splitlines())
-    asked = {(each["request"]["operation"], each["request"]["path"]) for each in entries
-             if each["auth"].get("display_name") == "apply"}  # fmt: skip
+    requests = {(entry["request"]["operation"], entry["request"]["path"]) for entry in entries
+             if entry["auth"].get("display_name") == "apply"}  # fmt: skip
     assert {
         ("read", "sys/mounts"), ("update", "sys/mounts/shop"), ("read", "shop/data/db"), ("create", "shop/data/db"),
         ("delete", "sys/mounts/shop"),
-    } <= asked  # fmt: skip
+    } <= requests  # fmt: skip

@@ -1,4 +1,4 @@
-"""Tests of policies, which the files contain."""
+"""Permission tests that are declared in the configuration files."""
 
 from __future__ import annotations
 
@@ -57,16 +57,16 @@ def people(home: Home) -> Home:
 
 
 async def test_permissions_are_what_the_server_then_grants(people: Home):
-    folder = await people.file("tests.yaml", TESTS).load()
-    assert await check_files(folder) == 13
+    files = await people.file("tests.yaml", TESTS).load()
+    assert await check_files(files) == 13
     await people.apply()
     assert await people.plan() == []
     login = await people.server.call("update", "auth/userpass/login/ann", {"password": "x"}, token="")
     paths = ["shop/data/db", "shop/data/ann/web/diary", "shop/data/ann/key", "shop/metadata/", "shop/data/safe"]
-    found = await people.server.call(
+    capabilities = await people.server.call(
         "update", "sys/capabilities", {"token": login.auth["client_token"], "paths": paths}
     )
-    assert [found.data[path] for path in paths] == [["read"], ["delete", "read"], ["update"], ["list"], ["deny"]]
+    assert [capabilities.data[path] for path in paths] == [["read"], ["delete", "read"], ["update"], ["list"], ["deny"]]
 
 
 @pytest.mark.parametrize(

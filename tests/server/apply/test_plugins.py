@@ -1,4 +1,4 @@
-"""Registered plugins in files: they come before their mounts, and an export has them."""
+"""Declared plugins are registered before their mounts are enabled, and are included in exports."""
 
 from __future__ import annotations
 
@@ -41,9 +41,9 @@ async def test_plugins_are_registered_before_they_are_mounted(directory: Path, s
     assert len(await home.apply()) == 5
     assert (await home.read("house/room/attic"))["tags"] == ["dark", "high"]
     assert await home.plan() == []
-    again = await exported(old, directory / "export")
-    assert await again.plan() == []
-    again.server = new
-    await again.apply()
+    export_harness = await exported(old, directory / "export")
+    assert await export_harness.plan() == []
+    export_harness.server = new
+    await export_harness.apply()
     assert (await new.call("read", "house/room/attic")).data["floor"] == 7
     assert (await new.call("read", "sys/auth/guests")).data["running_plugin_version"] == "v1.2.0"

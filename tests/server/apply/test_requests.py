@@ -1,4 +1,4 @@
-"""What Vault shows in another form than it takes is written so that it takes it."""
+"""Fields that Vault returns in one format but accepts in another are converted before they are written."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from caveau.server.apply.present import Present
 
 
 class Recording(Api):
-    """A server with a mount of each type, which is not where its type says."""
+    """A fake API that records writes. It has one mount of each type, at a path that differs from the type's name."""
 
     def __init__(self) -> None:
         self.written: dict[str, Mapping[str, Any]] = {}

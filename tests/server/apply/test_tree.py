@@ -1,4 +1,4 @@
-"""Links in a folder: those out of it are not followed, and those inside of it are."""
+"""Symbolic links are followed only if they stay inside the configuration directory."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from .watched import FILES, Watched
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A folder beside one of somebody else."""
+    """Create a configuration directory next to a directory of another user."""
     other = tmp_path / "other"
     other.mkdir()
     (other / "db.yaml").write_text("shop/other: {password: of-somebody-else}")
-    own = tmp_path / "home"
-    own.mkdir()
-    (own / "home.yaml").write_text("shop/own: {a: b}")
-    return own
+    directory = tmp_path / "home"
+    directory.mkdir()
+    (directory / "home.yaml").write_text("shop/own: {a: b}")
+    return directory
 
 
 def _relative(folder: Path) -> str:
@@ -45,7 +45,7 @@ def _by_another(folder: Path) -> str:
 
 
 def _out_and_in(folder: Path) -> str:
-    """The way leads through another folder, where somebody could change it."""
+    """Create a link that leaves the directory and comes back, so that another user could redirect it."""
     (folder.parent / "other" / "back").symlink_to(folder)
     (folder / "db.yaml").symlink_to("../other/back/home.yaml")
     return "db.yaml"
@@ -64,8 +64,8 @@ def _missing(folder: Path) -> str:
 @pytest.mark.parametrize("link", [_relative, _absolute, _by_another, _out_and_in, _folder, _missing])
 def test_a_link_out_of_the_folder_is_named_and_not_followed(folder: Path, link: Callable[[Path], str]):
     name = link(folder)
-    found = load(folder)
-    assert ([each.path for each in found.entries], found.outside) == (["shop/own"], (name,))
+    files = load(folder)
+    assert ([entry.path for entry in files.entries], files.outside) == (["shop/own"], (name,))
 
 
 async def test_the_status_names_the_link_and_nothing_is_deleted_meanwhile(watched: Watched, tmp_path: Path):
@@ -74,7 +74,7 @@ async def test_the_status_names_the_link_and_nothing_is_deleted_meanwhile(watche
     await watched.look()
 
     def move() -> None:
-        """The file is replaced by a link to it, outside of the folder."""
+        """Move the file out of the directory and replace it with a link."""
         (tmp_path / "current" / "eve.yaml").rename(tmp_path / "eve.yaml")
         (tmp_path / "current" / "eve.yaml").symlink_to(tmp_path / "eve.yaml")
 
@@ -82,7 +82,7 @@ async def test_the_status_names_the_link_and_nothing_is_deleted_meanwhile(watche
     await watched.change(("new.yaml", "shop/new: {a: b}"))
     status = await watched.look()
     assert (status["state"], status["problems"]) == ("failing", [f"eve.yaml: {LEFT_OUT}"])
-    assert [each["name"] for each in status["changes"]] == ["shop/new"]  # the other files are applied
+    assert [change["name"] for change in status["changes"]] == ["shop/new"]  # The other files are still applied.
     assert await watched.server.call("read", "sys/policies/acl/eve")
 
 
@@ -101,13 +101,13 @@ def test_a_value_cannot_come_from_a_link_either(folder: Path):
 
 
 def test_people_who_apply_files_may_share_some_by_links(folder: Path):
-    """``caveau apply`` reads what its user may read."""
+    """``caveau apply`` reads any file that its user may read."""
     _relative(folder)
-    assert {each.path for each in load(folder, anywhere=True).entries} == {"shop/own", "shop/other"}
+    assert {entry.path for entry in load(folder, anywhere=True).entries} == {"shop/own", "shop/other"}
 
 
 def test_links_inside_of_the_folder(folder: Path):
-    """Kubernetes mounts ``items`` with a path such as people/ann.yaml so."""
+    """This is how Kubernetes mounts ``items`` with a path such as people/ann.yaml."""
     (folder / "..1" / "people").mkdir(parents=True)
     (folder / "..1" / "people" / "ann.yaml").write_text("shop/ann: {a: '@../pin.txt'}")
     (folder / "..1" / "ben.yaml").write_text("shop/ben: {a: b}")
@@ -117,11 +117,11 @@ def test_links_inside_of_the_folder(folder: Path):
     (folder / "ben.yaml").symlink_to(folder / "..data" / "ben.yaml")
     (folder / "again").symlink_to("people")
     (folder / "circle").symlink_to(".")
-    found = load(folder)
-    assert {each.path: dict(each.fields) for each in found.entries} == {
+    files = load(folder)
+    assert {entry.path: dict(entry.fields) for entry in files.entries} == {
         "shop/own": {"a": "b"}, "shop/ben": {"a": "b"}, "shop/ann": {"a": "1234"},
     }  # fmt: skip
-    assert found.outside == ()
+    assert files.outside == ()
 
 
 def test_links_in_a_circle_and_pipes_are_refused_at_once(folder: Path):
@@ -144,11 +144,11 @@ def test_nobody_can_put_a_link_in_the_place_of_what_was_checked(folder: Path, pa
     check = tree._link
 
     def replace(name: str, handle: int) -> Path | None:
-        found = check(name, handle)
+        target = check(name, handle)
         if name == Path(part).name and not (folder / part).is_symlink():
             (folder / part).rename(folder / "away")
             (folder / part).symlink_to(other / Path(part).relative_to("people"))
-        return found
+        return target
 
     monkeypatch.setattr(tree, "_link", replace)
     with pytest.raises((Outside, OSError)):

@@ -1,4 +1,4 @@
-"""A server that watches a folder with files that describe it."""
+"""A server that watches a directory of declarative configuration."""
 
 from __future__ import annotations
 
@@ -44,11 +44,12 @@ async def test_what_was_changed_by_hand_is_mended_and_told(watched: Watched):
         assert (await watched.look())["changed_by_hand"] is False
         status = await watched.look(after=5 * MINUTES)
         assert (status["state"], status["changed_by_hand"]) == ("same", True)
-        assert {each["name"] for each in status["changes"]} == {"shop/db", "sys/policies/acl/eve"}
+        assert {change["name"] for change in status["changes"]} == {"shop/db", "sys/policies/acl/eve"}
         assert await watched.password() == "hunter2"
-        ((kind, told),) = await subscriber.told(1)
-        assert (kind, told["changes"], told["names"]) == ("applied/drift", "2", "shop/db, sys/policies/acl/eve")
-    assert (await watched.look(after=5 * MINUTES))["changes"] == status["changes"]  # they stay for people to see
+        ((kind, event),) = await subscriber.told(1)
+        assert (kind, event["changes"], event["names"]) == ("applied/drift", "2", "shop/db, sys/policies/acl/eve")
+    # The changes remain visible to operators.
+    assert (await watched.look(after=5 * MINUTES))["changes"] == status["changes"]
 
 
 async def test_a_server_can_only_report(tmp_path: Path):
@@ -79,18 +80,18 @@ async def test_mistakes_in_the_files_change_nothing_and_are_shown(watched: Watch
 
 async def test_only_the_active_node_of_a_cluster_applies_them(tmp_path: Path):
     async with cluster() as two:
-        nodes = [Watched(each, tmp_path) for each in two.nodes]
+        nodes = [Watched(node, tmp_path) for node in two.nodes]
         await nodes[0].check_out(FILES)
-        for each in reversed(nodes):
-            await each.rested()
-        assert [each.watcher.status.state for each in nodes] == ["same", "waiting"]
+        for node in reversed(nodes):
+            await node.rested()
+        assert [node.watcher.status.state for node in nodes] == ["same", "waiting"]
         two.lead(1)
         await two.settled()
         await two.nodes[1].ask("POST", "shop/data/db", {"data": {"password": "eve"}})
-        for each in nodes:
-            await each.rested()
-        assert [each.watcher.status.state for each in nodes] == ["waiting", "same"]
-        assert [each["name"] for each in nodes[1].watcher.status.changes] == ["shop/db"]
+        for node in nodes:
+            await node.rested()
+        assert [node.watcher.status.state for node in nodes] == ["waiting", "same"]
+        assert [change["name"] for change in nodes[1].watcher.status.changes] == ["shop/db"]
 
 
 async def test_the_files_cannot_reveal_others_on_the_machine(watched: Watched, tmp_path: Path):
@@ -103,7 +104,7 @@ async def test_the_files_cannot_reveal_others_on_the_machine(watched: Watched, t
 
 async def test_a_config_map_in_a_pod(watched: Watched, tmp_path: Path):
     def mount(number: int, text: str) -> None:
-        """Kubernetes replaces the link ``..data``, to which those of the files lead."""
+        """Update the volume as Kubernetes does, by replacing the ``..data`` link that the files' links point into."""
         (tmp_path / "current" / f"..{number}").mkdir(parents=True)
         (tmp_path / "current" / f"..{number}" / "home.yaml").write_text(text)
         (tmp_path / "new").symlink_to(f"..{number}")

@@ -1,4 +1,4 @@
-"""A server that watches a folder."""
+"""Test harness for a server that watches a configuration directory."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MINUTES = 60.0
 
 
 class Watched:
-    """A server and its folder, to which the link ``current`` leads."""
+    """A server and its watched directory, which the symbolic link ``current`` points to."""
 
     def __init__(self, server: Server, place: Path, **config: Any) -> None:
         self.server = server
@@ -35,19 +35,19 @@ class Watched:
         server.core.watched_folders.append(self.watcher.status)
 
     async def check_out(self, text: str) -> None:
-        """Replace the folder, as git-sync does."""
+        """Replace the directory atomically, as git-sync does."""
         await asyncio.to_thread(self._check_out, text)
 
     def _check_out(self, text: str) -> None:
         self._checkouts += 1
-        folder = self._place / str(self._checkouts)
-        folder.mkdir()
-        (folder / "home.yaml").write_text(text)
-        (self._place / "new").symlink_to(folder)
+        directory = self._place / str(self._checkouts)
+        directory.mkdir()
+        (directory / "home.yaml").write_text(text)
+        (self._place / "new").symlink_to(directory)
         os.replace(self._place / "new", self._place / "current")
 
     async def change(self, *files: tuple[str, str]) -> None:
-        """Write files in the folder, by their names and texts. One without a text is removed."""
+        """Write files to the directory, given as name and text. An empty text deletes the file."""
 
         def change_() -> None:
             for name, text in files:
@@ -58,13 +58,13 @@ class Watched:
         await asyncio.to_thread(change_)
 
     async def look(self, after: float = 0.0) -> dict[str, Any]:
-        """The status when the files have not changed for two looks, ``after`` some seconds."""
+        """Advance the clock by ``after`` seconds, let the watcher apply the files, and return its status."""
         self.server.clock.advance(after)
         await self.rested()
         return await self.status()
 
     async def wait(self, minutes: int) -> dict[str, Any]:
-        """The status after some time, in which the server has compared as often as it does."""
+        """Let ``minutes`` pass while the watcher polls at its configured interval, and return its status."""
         await self.rested()
         for _ in range(int(minutes * MINUTES / self._config.interval)):
             self.server.clock.advance(self._config.interval)
@@ -72,18 +72,20 @@ class Watched:
         return await self.status()
 
     async def rested(self) -> None:
+        """Poll twice, because the watcher applies files only if they are unchanged between two polls."""
         await self.watcher.look()
         await self.watcher.look()
 
     async def status(self) -> dict[str, Any]:
-        found = await self._api.read("sys/applied/status")
-        assert found is not None
-        (status,) = found["folders"]
+        response = await self._api.read("sys/applied/status")
+        assert response is not None
+        (status,) = response["folders"]
         return status
 
     async def password(self) -> str:
-        found = await self._api.read("shop/data/db")
-        return found["data"]["password"] if found else ""
+        """Return the password in the secret ``shop/db``, or an empty string if the secret does not exist."""
+        response = await self._api.read("shop/data/db")
+        return response["data"]["password"] if response else ""
 
     async def change_by_hand(self) -> None:
         await self._api.write("shop/data/db", {"data": {"user": "app", "password": "eve"}})

@@ -1,4 +1,4 @@
-"""A server with a file device, and its entries."""
+"""Fixtures for a server with an audit device whose entries tests can inspect."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ import pytest
 from caveau.server.mounts import plugins
 from caveau.tests.server.harness import Server
 
-for _name in plugins.installed("audit"):  # importing reads files, which no test may do on the loop
+for _name in plugins.installed("audit"):  # Importing reads files, which tests must not do on the event loop.
     plugins.load("audit", _name)
 
 
 class Memory:
-    """A device that keeps its entries, and fails or hangs on demand."""
+    """An audit device that keeps its entries in memory, and fails or hangs on demand."""
 
     def __init__(self) -> None:
         self.written: list[bytes] = []
-        self.groups = 0
+        self.batches = 0
         self.error: OSError | None = None
-        self.begun = threading.Event()
+        self.write_started = threading.Event()
         self.gate = threading.Event()
         self.gate.set()
 
     def open(self) -> None: ...
 
     def write(self, entries: Sequence[bytes]) -> None:
-        self.begun.set()
+        self.write_started.set()
         self.gate.wait(20)
         if self.error:
             raise self.error
-        self.groups += 1
+        self.batches += 1
         self.written += entries
 
     def close(self) -> None: ...
@@ -42,11 +42,13 @@ class Memory:
 
 @dataclass
 class Audited:
+    """A server together with the in-memory device that receives its audit entries."""
+
     server: Server
     memory: Memory = field(default_factory=Memory)
 
     async def enable(self, path: str = "file", **options: str) -> None:
-        """Enable a file device, and have it write to memory."""
+        """Enable a file device and redirect its writes to memory."""
         options = {"file_path": "discard"} | options
         await self.server.call("update", f"sys/audit/{path}", {"type": "file", "options": options})
         self.server.core.audit.devices[f"{path}/"].channel.device = self.memory

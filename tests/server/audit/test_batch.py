@@ -1,4 +1,4 @@
-"""What Elasticsearch is sent, and what becomes of documents it refuses; its answers are as OpenSearch gives them."""
+"""Bulk requests to Elasticsearch, and the handling of rejected documents. The responses are those of OpenSearch."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_a_document_is_what_data_streams_take():
 @pytest.mark.parametrize("entry", [b'{"type":"request"}\n', b"{}\n", ENTRY])
 def test_entries_that_do_not_fit_the_index_are_sent_as_text(entry):
     batch = Documents([b'{"a":1}\n', entry])
-    assert not batch.accepted(bulk_answer(201, 400))  # it need not wait
+    assert not batch.accepted(bulk_answer(201, 400))  # No backoff is needed before the retry.
     (document,) = documents(batch)
     assert document["event"]["original"].encode() + b"\n" == entry
     assert document["event"]["reason"].endswith('type [long]: For input string: "hmac-sha256:0"')

@@ -1,4 +1,4 @@
-"""Who is in service, and that nothing is answered unrecorded."""
+"""The audit broker manages devices, and lets no response through that has not been logged."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from caveau.tests.steps import watched_steps
 
 
 def add(server: Server, path: str) -> Memory:
-    """Put a device of ours beside those there are."""
+    """Add an in-memory device next to the existing devices, and return it."""
     broker, device = server.core.audit, Memory()
     formatter = next(iter(broker.devices.values())).formatter
     entry = next(iter(broker.devices.values())).entry
@@ -35,7 +35,7 @@ def add(server: Server, path: str) -> Memory:
 
 @pytest.fixture
 async def only(audited):
-    """A server whose only device is ours."""
+    """Yield a server and the in-memory device that is its only audit device."""
     await audited.enable()
     device = add(audited.server, "ours/")
     discarded = audited.server.core.audit.devices.pop("file/")
@@ -66,8 +66,10 @@ async def test_a_device_s_life(audited, tmp_path):
     server, file = audited.server, tmp_path / "audit.log"
     options = {"file_path": str(file), "elide_list_responses": "true"}
     await server.call("update", "sys/audit/file", {"type": "file", "options": options})
-    shown = (await server.call("read", "sys/audit")).data
-    assert shown == {"file/": {"description": "", "local": False, "path": "file/", "type": "file", "options": options}}
+    devices = (await server.call("read", "sys/audit")).data
+    assert devices == {
+        "file/": {"description": "", "local": False, "path": "file/", "type": "file", "options": options}
+    }
     test, enabled, request, response = await asyncio.to_thread(lines, file)
     assert test["request"]["path"] == "sys/audit/test"
     assert (enabled["type"], enabled["request"]["path"]) == ("response", "sys/audit/file")
@@ -79,7 +81,7 @@ async def test_a_device_s_life(audited, tmp_path):
     hashed = (await server.call("update", "sys/audit-hash/file", {"input": "v"})).data
     await server.seal()
     await server.unseal()
-    assert (await server.call("read", "sys/audit")).data == shown
+    assert (await server.call("read", "sys/audit")).data == devices
     assert (await server.call("update", "sys/audit-hash/file", {"input": "v"})).data == hashed
     await server.call("delete", "sys/audit/file")
     written = await asyncio.to_thread(lines, file)
@@ -127,8 +129,8 @@ async def test_invalid_devices_cannot_be_enabled(audited, options, message):
 
 async def test_unknown_options_of_a_device_are_ignored_with_a_warning(audited, tmp_path, caplog):
     options = {"file_path": str(tmp_path / "log"), "format": "JSON", "lograw": "true"}
-    answer = await audited.server.call("update", "sys/audit/x", {"type": "file", "options": options})
-    assert answer.warnings == ["The audit device ignored these unrecognized options: lograw"]
+    response = await audited.server.call("update", "sys/audit/x", {"type": "file", "options": options})
+    assert response.warnings == ["The audit device ignored these unrecognized options: lograw"]
     assert "unknown options, which are ignored: lograw" in caplog.text
     await audited.server.call("read", "sys/mounts")
     assert (await asyncio.to_thread(lines, tmp_path / "log"))[-1]["type"] == "response"
@@ -141,15 +143,15 @@ async def test_enabling_through_the_api_can_be_forbidden(tmp_path):
 
 
 async def test_a_declared_device(tmp_path):
-    def declared(name: str) -> AuditConfig:
+    def device_config(name: str) -> AuditConfig:
         return AuditConfig(type="file", path="main", description="d", options={"file_path": str(tmp_path / name)})
 
-    server = await Server(audits=(declared("a"),)).start()
+    server = await Server(audits=(device_config("a"),)).start()
     assert (await server.call("read", "sys/audit")).data["main/"]["description"] == "d"
     salt = server.core.audit.devices["main/"].entry.salt
     with pytest.raises(InvalidRequest, match="configuration-managed"):
         await server.call("delete", "sys/audit/main")
-    await server.core.audit.reload(replace(server.core.config, audits=(declared("b"),)), server.tenant)
+    await server.core.audit.reload(replace(server.core.config, audits=(device_config("b"),)), server.tenant)
     await server.call("read", "sys/mounts")
     assert len(await asyncio.to_thread(lines, tmp_path / "b")) == 2
     assert server.core.audit.devices["main/"].entry.salt == salt
@@ -160,17 +162,17 @@ async def test_a_declared_device(tmp_path):
 
 async def test_a_device_whose_certificates_are_gone_keeps_the_server_sealed_only_if_it_is_alone(audited, tmp_path):
     server = audited.server
-    gone = Entry("gone/", "http", options={"uri": "https://collector", "tls_ca_file": str(tmp_path / "gone")})
+    broken = Entry("gone/", "http", options={"uri": "https://collector", "tls_ca_file": str(tmp_path / "gone")})
 
-    async def keep(txn):
-        txn.put(gone.key, orjson.dumps(gone))
+    async def store_entry(txn):
+        txn.put(broken.key, orjson.dumps(broken))
 
     async def restart():
         await server.seal()
         await server.unseal()
 
     await audited.enable()
-    await server.tenant.store.run(keep)
+    await server.tenant.store.run(store_entry)
     await restart()
     assert set((await server.call("read", "sys/audit")).data) == {"file/", "gone/"}
     failing = (await server.call("read", "sys/health")).data["audit_failing"]
@@ -179,22 +181,22 @@ async def test_a_device_whose_certificates_are_gone_keeps_the_server_sealed_only
     assert "audit_failing" not in (await server.call("read", "sys/health")).data
     await server.call("delete", "sys/audit/file")
     await restart()
-    await server.tenant.store.run(keep)
+    await server.tenant.store.run(store_entry)
     with pytest.raises(AuditFailed, match="gone/: tls_ca_file has no valid certificates"):
         await restart()
 
 
 async def test_a_standby_without_the_certificates_of_a_device(audited, tmp_path, authority):
-    """It follows the active node, which enables and disables the device."""
+    """A standby follows the active node, which enables and disables the device."""
     server, certificates = audited.server, tmp_path / "trusted.pem"
-    far = Entry("far/", "http", options={"uri": "https://collector", "tls_ca_file": str(certificates)})
+    remote = Entry("far/", "http", options={"uri": "https://collector", "tls_ca_file": str(certificates)})
     broker = server.core.audit
 
     async def enable(txn):
-        txn.put(far.key, orjson.dumps(far))
+        txn.put(remote.key, orjson.dumps(remote))
 
     async def disable(txn):
-        txn.delete(far.key)
+        txn.delete(remote.key)
 
     await server.tenant.store.run(enable)
     await broker.follow(server.tenant.store, active=server.tenant.namespaces.active)
@@ -222,7 +224,7 @@ async def test_requests_fail_if_no_device_records_them(only):
     with pytest.raises(AuditFailed):
         await server.call("read", "nosuch/path")
     device.error = None
-    assert orjson.dumps((await server.call("read", "kv-v1/a")).data) == b'{"k":"v"}'  # the write was not done
+    assert orjson.dumps((await server.call("read", "kv-v1/a")).data) == b'{"k":"v"}'  # The write was not applied.
     assert "audit_failing" not in (await server.call("read", "sys/health")).data
 
 
@@ -231,11 +233,11 @@ async def test_one_working_device_is_enough(only):
     other = add(server, "other/")
     device.error = OSError("broken")
     await server.call("read", "sys/mounts")
-    ours = server.core.audit.devices["ours/"].channel
-    async with asyncio.timeout(20):  # nobody waits for a device while another one records
-        while ours.lost < 2:  # noqa: ASYNC110
+    device_channel = server.core.audit.devices["ours/"].channel
+    async with asyncio.timeout(20):  # Requests do not wait for one device once another has logged them.
+        while device_channel.lost < 2:  # noqa: ASYNC110
             await asyncio.sleep(0)
-    assert ours.lost == 2
+    assert device_channel.lost == 2
     device.error, other.error = None, OSError("broken too")
     await server.call("read", "sys/mounts")
     device.error = OSError("broken")
@@ -250,19 +252,19 @@ async def test_a_device_that_hangs_is_not_waited_for_for_long(only, monkeypatch)
     with pytest.raises(AuditFailed, match=r"did not finish within 0.1 seconds"):
         await server.call("read", "sys/mounts")
     monkeypatch.setattr(channel, "LIMIT_SECONDS", 300)
-    async with asyncio.timeout(20):  # nobody waits for it any more
+    async with asyncio.timeout(20):  # Requests no longer wait for the hung device.
         with pytest.raises(AuditFailed):
             await server.call("read", "sys/mounts")
         other = add(server, "other/")
         await server.call("read", "sys/mounts")
     assert len(other.written) == 2
     device.gate.set()
-    ours = server.core.audit.devices["ours/"].channel
-    await ours.perform(lambda: None)  # comes after what hung
+    device_channel = server.core.audit.devices["ours/"].channel
+    await device_channel.perform(lambda: None)  # This is queued behind the write that hung.
     assert server.core.audit.failures() == {}
     written = len(device.written)
     await server.call("read", "sys/mounts")
-    await ours.perform(lambda: None)
+    await device_channel.perform(lambda: None)
     assert len(device.written) == written + 2
 
 
@@ -295,10 +297,10 @@ async def test_changes_fail_if_no_device_records_them_but_sealing_works(only):
 
 async def test_entries_that_come_together_are_one_group(only):
     server, device = only
-    before = device.groups
+    before = device.batches
     await asyncio.gather(*(server.call("read", "sys/mounts") for _ in range(20)))
     assert len(device.written) >= 40
-    assert device.groups - before <= 4
+    assert device.batches - before <= 4
 
 
 async def test_monitors_are_not_recorded(only):
@@ -325,13 +327,13 @@ async def test_a_request_that_is_broken_off_is_recorded(only):
 async def test_a_request_is_recorded_even_if_its_response_cannot_be(audited):
     await audited.enable()
 
-    async def answer(incoming):
+    async def handler(incoming):
         return Response(data={"value": object()})
 
     with pytest.raises(TypeError, match="no JSON form"):
-        await audited.server.core.audit.record(answer, audited.server.tenant, Incoming("1", "read", "odd/value"))
-    await audited.server.call("read", "sys/mounts")  # its entries are written after those
-    assert [each["type"] for each in audited.entries() if each["request"]["path"] == "odd/value"] == ["request"]
+        await audited.server.core.audit.record(handler, audited.server.tenant, Incoming("1", "read", "odd/value"))
+    await audited.server.call("read", "sys/mounts")  # This request's entries are written after the earlier ones.
+    assert [entry["type"] for entry in audited.entries() if entry["request"]["path"] == "odd/value"] == ["request"]
 
 
 async def test_nothing_is_answered_once_the_devices_are_closed(only):
@@ -342,7 +344,7 @@ async def test_nothing_is_answered_once_the_devices_are_closed(only):
         await asyncio.sleep(0)
     server.core.audit.closed = True
     device.gate.set()
-    await read  # both entries were under way
+    await read  # Both entries were already in flight.
     with pytest.raises(Sealed):
         await server.call("read", "sys/mounts")
     server.core.audit.closed = False
@@ -366,22 +368,22 @@ async def test_the_token_s_header_is_never_shown(audited):
 async def test_each_device_is_timed(only):
     server, _ = only
     await server.call("read", "sys/mounts")
-    timings = {each.key.name: each.count for each in server.core.metrics.all_timings()}
+    timings = {timing.key.name: timing.count for timing in server.core.metrics.all_timings()}
     assert timings["audit.ours-.log_request"] == timings["audit.ours-.log_response"] == 1
     assert timings["audit.log_request"] == 1
-    assert timings["audit.log_response"] == 2  # one of them is that the first device was enabled
+    assert timings["audit.log_response"] == 2  # One of them is the response to enabling the first device.
 
 
 async def test_a_write_whose_client_has_gone_is_done(only):
     server, device = only
     device.gate.clear()
     async with serving(server) as http:
-        asking = asyncio.create_task(http.ask("POST", "/v1/kv-v1/a", {"k": "v"}))
-        assert await asyncio.to_thread(device.begun.wait, 5)
+        request = asyncio.create_task(http.ask("POST", "/v1/kv-v1/a", {"k": "v"}))
+        assert await asyncio.to_thread(device.write_started.wait, 5)
         http._writer.close()
         await http._writer.wait_closed()
         for _ in range(20):
             await asyncio.sleep(0)
-        asking.cancel()
+        request.cancel()
         device.gate.set()
     assert orjson.dumps((await server.call("read", "kv-v1/a")).data) == b'{"k":"v"}'

@@ -1,4 +1,4 @@
-"""Who writes the entries: the event loop while the disk is quick, and otherwise the device's thread."""
+"""Entries are written inline on the event loop while the disk is fast, and otherwise by the device's thread."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from caveau.tests.server.audit.conftest import Memory
 
 
 class Quick(Memory):
-    """A device that can write at once. Such a write takes ``seconds`` in the time of ``now``."""
+    """A device that supports inline writes. Each one advances the fake clock ``now`` by ``seconds``."""
 
     def __init__(self) -> None:
         super().__init__()
         self.now, self.seconds = 1000.0, 0.0
         self.sleeps = True
-        self.slept = self.at_once = 0
+        self.slept = self.inline_writes = 0
         self.opening = threading.Event()
 
     def write_at_once(self, entries):
@@ -26,7 +26,7 @@ class Quick(Memory):
         self.slept += self.sleeps and self.seconds > 0
         if self.error:
             raise self.error
-        self.at_once += 1
+        self.inline_writes += 1
         self.written += entries
         return True
 
@@ -37,13 +37,13 @@ class Quick(Memory):
 
 @pytest.fixture
 async def quick(audited, monkeypatch):
-    """The only device of a server."""
+    """Yield a device with inline writes, which is the server's only audit device."""
     audited.memory = device = Quick()
     monkeypatch.setattr(channel, "perf_counter", lambda: device.now)
     monkeypatch.setattr(channel, "_times_slept", lambda: device.slept)
     await audited.enable()
     await audited.server.call("read", "sys/mounts")
-    assert (device.at_once, device.groups) == (1, 0)
+    assert (device.inline_writes, device.batches) == (1, 0)
     yield device
     device.gate.set()
 
@@ -59,20 +59,20 @@ async def test_a_file_on_a_quick_disk_does_not_need_the_thread(audited, tmp_path
 
 
 async def test_after_a_slow_write_others_do_not_wait_for_the_disk_for_a_while(audited, quick, caplog):
-    async def is_at_once() -> bool:
-        before = quick.at_once
+    async def is_written_inline() -> bool:
+        before = quick.inline_writes
         await audited.server.call("read", "sys/mounts")
-        return quick.at_once > before
+        return quick.inline_writes > before
 
-    for seconds, rest in ((0.1, 3.0), (2.0, 1200.0)):
+    for seconds, backoff in ((0.1, 3.0), (2.0, 1200.0)):
         quick.seconds = seconds
-        assert await is_at_once()
+        assert await is_written_inline()
         quick.seconds = 0.0
-        assert not await is_at_once()
-        quick.now += rest - 0.1
-        assert not await is_at_once()
+        assert not await is_written_inline()
+        quick.now += backoff - 0.1
+        assert not await is_written_inline()
         quick.now += 0.2
-        assert await is_at_once()
+        assert await is_written_inline()
     assert "all requests had to wait 2.0 seconds for a write" in caplog.text
     assert [entry["type"] for entry in audited.entries()] == ["request", "response"] * 9
 
@@ -85,23 +85,23 @@ async def test_requests_that_keep_arriving_share_their_writes_and_need_not_wait_
     assert reads[0].done()
     await asyncio.gather(*reads)
     assert len(audited.entries()) == 2 * (1 + len(reads))
-    assert quick.at_once < 10
+    assert quick.inline_writes < 10
 
 
 async def test_a_busy_processor_is_not_taken_for_a_slow_disk(audited, quick):
     quick.seconds, quick.sleeps = 0.01, False
     for _ in range(3):
         await audited.server.call("read", "sys/mounts")
-    assert quick.at_once == 4
+    assert quick.inline_writes == 4
 
 
 async def test_with_several_devices_nobody_waits_for_one_that_hangs(audited, quick):
     await audited.server.call("update", "sys/audit/other", {"type": "file", "options": {"file_path": "discard"}})
-    quick.gate.clear()  # the thread hangs
-    before = quick.at_once
+    quick.gate.clear()  # The device's thread hangs.
+    before = quick.inline_writes
     async with asyncio.timeout(20):
         await audited.server.call("read", "sys/mounts")
-    assert quick.at_once == before
+    assert quick.inline_writes == before
 
 
 async def test_many_entries_of_a_worker_do_not_hold_up_others(audited, quick):
@@ -109,13 +109,13 @@ async def test_many_entries_of_a_worker_do_not_hold_up_others(audited, quick):
     salt = broker.devices["file/"].entry.salt
     counts.fold()
     before = counts.count
-    for size, at_once in ((1000, 2), (1 << 20, 2)):
+    for size, inline_writes in ((1000, 2), (1 << 20, 2)):
         recorded = asyncio.get_running_loop().create_future()
         broker.relayed("file/", salt, b"x" * size, recorded.set_result)
         assert await recorded == ""
-        assert (quick.at_once, len(quick.written[-1])) == (at_once, size)
+        assert (quick.inline_writes, len(quick.written[-1])) == (inline_writes, size)
     counts.fold()
-    assert counts.count == before  # the worker tells how many there were
+    assert counts.count == before  # The worker reports its own count.
 
 
 async def test_an_error_is_reported_and_the_next_entries_are_whole(audited, quick):
@@ -127,7 +127,7 @@ async def test_an_error_is_reported_and_the_next_entries_are_whole(audited, quic
         await audited.server.call("read", "sys/mounts")
     assert audited.server.core.audit.failures() == {}
     assert [entry["type"] for entry in audited.entries()] == ["request", "response"] * 3
-    assert (quick.groups, quick.at_once) == (1, 2)
+    assert (quick.batches, quick.inline_writes) == (1, 2)
 
 
 async def test_nothing_is_written_while_the_file_is_reopened(audited, quick):
@@ -142,4 +142,4 @@ async def test_nothing_is_written_while_the_file_is_reopened(audited, quick):
     assert not read.done()
     quick.gate.set()
     await asyncio.gather(reload, read)
-    assert (quick.groups, quick.at_once) == (1, 1)
+    assert (quick.batches, quick.inline_writes) == (1, 1)

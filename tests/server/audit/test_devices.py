@@ -1,4 +1,4 @@
-"""Socket, syslog and http devices, each against a peer that listens."""
+"""Socket, syslog and HTTP audit devices, each tested against a listening peer."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_a_stream_that_nobody_reads_ends_in_time():
 def test_a_stream_is_kept_open():
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
-        device = made(SocketDevice, address=address, write_timeout="1m")  # Vault has no limit for it
+        device = made(SocketDevice, address=address, write_timeout="1m")  # Vault has no maximum for this option.
         for _ in range(3):
             device.write([b"a\n"])
         peer, _ = server.accept()
@@ -79,7 +79,7 @@ def test_a_datagram_an_entry():
     [("udp", {}), ("udp", {"message_bytes": "1400"}), ("syslog", {}), ("syslog", {"message_bytes": "8192"})],
 )
 def test_an_entry_too_long_for_a_datagram_arrives_in_parts(tmp_path, kind, options):
-    count = 20_000 if kind == "syslog" else 5_000  # all parts of the latter fit into any system's receive buffer
+    count = 20_000 if kind == "syslog" else 5_000  # All parts of the UDP entry fit into any system's receive buffer.
     entry = json.dumps({"keys": ["gr\u00fc\u00df" * 3] * count}, ensure_ascii=False).encode()
     family = socket.AF_INET if kind == "udp" else socket.AF_UNIX
     with socket.socket(family, socket.SOCK_DGRAM) as server, ThreadPoolExecutor() as threads:
@@ -90,19 +90,20 @@ def test_an_entry_too_long_for_a_datagram_arrives_in_parts(tmp_path, kind, optio
         else:
             device = made(SyslogDevice, address=server.getsockname(), **options)
         writing = threads.submit(device.write, [entry + b"\n"])
-        got = [server.recv(1 << 20)]
-        count = int(re.search(rb"part 0*1/(\d+) of ", got[0])[1])
-        got += [server.recv(1 << 20) for _ in range(count - 1)]
+        datagrams = [server.recv(1 << 20)]
+        count = int(re.search(rb"part 0*1/(\d+) of ", datagrams[0])[1])
+        datagrams += [server.recv(1 << 20) for _ in range(count - 1)]
         writing.result()
         device.close()
     names, texts = zip(
-        *(re.fullmatch(rb"(.*of [0-9a-f]{64}): (.*)\n?", each, re.DOTALL).groups() for each in got), strict=True
+        *(re.fullmatch(rb"(.*of [0-9a-f]{64}): (.*)\n?", datagram, re.DOTALL).groups() for datagram in datagrams),
+        strict=True,
     )
     assert b"".join(text.rstrip(b"\n") for text in texts) == entry
     assert {name.rpartition(b" ")[2].decode() for name in names} == {hashlib.sha256(entry).hexdigest()}
-    assert max(map(len, got)) <= int(options.get("message_bytes", 1 << 20))
+    assert max(map(len, datagrams)) <= int(options.get("message_bytes", 1 << 20))
     for text in texts:
-        text.decode()  # no character is cut apart
+        text.decode()  # No multibyte character is split between parts.
 
 
 @pytest.mark.parametrize("kind", [socket.SOCK_DGRAM, socket.SOCK_STREAM])
@@ -124,11 +125,11 @@ def test_syslog(tmp_path, kind):
 
 
 class Collector(http.server.ThreadingHTTPServer):
-    """Answers with the statuses it is told, then 200; keeps what it got."""
+    """An HTTP server that records requests, and responds with the queued ``statuses`` and then with 200."""
 
     def __init__(self):
         super().__init__(("127.0.0.1", 0), Handler)
-        self.got: list[tuple[str, dict[str, str], bytes]] = []
+        self.requests: list[tuple[str, dict[str, str], bytes]] = []
         self.statuses: list[int] = []
         self.reply = lambda: b"{}"
         self.connections = 0
@@ -147,12 +148,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        self.server.got.append((self.path, dict(self.headers), body))
+        self.server.requests.append((self.path, dict(self.headers), body))
         self.send_response(self.server.statuses.pop(0) if self.server.statuses else 200)
-        answer = self.server.reply()
-        self.send_header("Content-Length", str(len(answer)))
+        content = self.server.reply()
+        self.send_header("Content-Length", str(len(content)))
         self.end_headers()
-        self.wfile.write(answer)
+        self.wfile.write(content)
 
     def log_message(self, *_): ...
 
@@ -171,7 +172,7 @@ def test_http_posts_lines_with_its_headers_on_one_connection(collector):
     device = made(HttpDevice, uri=collector.uri, headers='{"Authorization": "Bearer t", "X-Many": ["a", "b"]}')
     device.write([b'{"a":1}\n', b'{"b":2}\n'])
     device.write([b'{"c":3}\n'])
-    (path, headers, body), second = collector.got
+    (path, headers, body), second = collector.requests
     assert path == "/in?x=1"
     assert headers["Authorization"] == "Bearer t"
     assert headers["X-Many"] == "a, b"
@@ -185,7 +186,7 @@ def test_http_posts_lines_with_its_headers_on_one_connection(collector):
 def test_http_batches(collector):
     device = made(HttpDevice, uri=collector.uri, batch_bytes="20")
     device.write([b'{"n":%d}\n' % number for number in range(5)])
-    assert [body.count(b"\n") for _, _, body in collector.got] == [2, 2, 1]
+    assert [body.count(b"\n") for _, _, body in collector.requests] == [2, 2, 1]
     device.close()
 
 
@@ -193,18 +194,18 @@ def test_http_events_for_splunk(collector):
     device = made(HttpDevice, uri=collector.uri, body="splunk")
     device.write([b'{"a":1}\n', b'{"b":2}\n'])
     device.close()
-    events = [json.loads(line) for line in collector.got[0][2].splitlines()]
+    events = [json.loads(line) for line in collector.requests[0][2].splitlines()]
     assert [event["event"] for event in events] == [{"a": 1}, {"b": 2}]
 
 
 def test_http_sends_elasticsearch_again_what_it_had_no_time_for(collector, monkeypatch):
     monkeypatch.setattr("caveau.server.audit.http._FIRST_PAUSE", 0.001)
-    answers = [[201, 429, 503], [201, 429], [201]]
-    collector.reply = lambda: bulk_answer(*answers.pop(0))
+    bulk_statuses = [[201, 429, 503], [201, 429], [201]]
+    collector.reply = lambda: bulk_answer(*bulk_statuses.pop(0))
     device = made(HttpDevice, uri=collector.uri, body="elasticsearch")
     device.write([b'{"a":1}\n', b'{"b":2}\n', b'{"c":3}\n'])
     device.close()
-    sent = [[list(json.loads(line))[-1] for line in body.splitlines()[1::2]] for _, _, body in collector.got]
+    sent = [[list(json.loads(line))[-1] for line in body.splitlines()[1::2]] for _, _, body in collector.requests]
     assert sent == [["a", "b", "c"], ["b", "c"], ["c"]]
 
 
@@ -212,7 +213,7 @@ def test_http_halves_what_a_proxy_finds_too_large(collector):
     collector.statuses = [413, 200, 413]
     device = made(HttpDevice, uri=collector.uri)
     device.write([b"a\n", b"b\n", b"c\n"])
-    assert [body for _, _, body in collector.got[1:]] == [b"a\n", b"b\nc\n", b"b\n", b"c\n"]
+    assert [body for _, _, body in collector.requests[1:]] == [b"a\n", b"b\nc\n", b"b\n", b"c\n"]
     collector.statuses = [413]
     with pytest.raises(OSError, match="answers 413"):
         device.write([b"d\n"])
@@ -224,11 +225,11 @@ def test_http_tries_again_what_may_pass_and_nothing_else(collector, monkeypatch)
     collector.statuses = [503, 429]
     device = made(HttpDevice, uri=collector.uri)
     device.write([b"a\n"])
-    assert len(collector.got) == 3
+    assert len(collector.requests) == 3
     collector.statuses = [403]
     with pytest.raises(OSError, match="answers 403"):
         device.write([b"b\n"])
-    assert len(collector.got) == 4
+    assert len(collector.requests) == 4
     monkeypatch.setattr("caveau.server.audit.http._LIMIT_SECONDS", 0.01)
     collector.statuses = [500] * 50
     with pytest.raises(OSError, match="answers 500"):

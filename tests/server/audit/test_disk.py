@@ -1,4 +1,4 @@
-"""A hanging disk is noticed before somebody writes to it."""
+"""A hung disk is detected before anything is written to it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_disk_that_hangs_is_noticed_until_it_is_back(tmp_path, monkeypatch):
 
 
 def test_only_known_file_systems_are_watched(tmp_path, monkeypatch):
-    """On others, a write may wait for a server, even if the disk answers."""
+    """On other file systems, a write may block on a remote server even if the disk responds."""
     with (tmp_path / "log").open("wb") as file:
         watched = Disk.of(tmp_path / "log", file.fileno())
         until(watched.answers)

@@ -1,4 +1,4 @@
-"""What entries say, and what they hide."""
+"""The contents of audit entries, and which values are hashed."""
 
 from __future__ import annotations
 
@@ -64,8 +64,8 @@ async def test_secrets_that_are_no_text_are_hashed_too(audited, path):
     }
     await audited.server.call("update", path, {"data": secret} if "data" in path else secret)
     await audited.server.call("read", path)
-    answer = audited.last()["response"]["data"]
-    assert (answer["data"] if "data" in path else answer) == hidden
+    response_data = audited.last()["response"]["data"]
+    assert (response_data["data"] if "data" in path else response_data) == hidden
     wrapped = await audited.server.call("read", path, wrap_ttl=60)
     await audited.server.call("update", "sys/wrapping/unwrap", token=wrapped.wrap_info.token)
     for plain in ("4711", "0.815", "1990"):
@@ -76,25 +76,25 @@ async def test_secrets_that_are_no_text_are_hashed_too(audited, path):
 async def test_numbers_and_times_of_the_server_itself_are_shown(audited):
     await audited.enable()
     await audited.server.call("read", "sys/key-status")
-    shown = audited.last()["response"]["data"]
-    assert shown["term"] == 1
-    assert shown["install_time"].startswith("20")
+    data = audited.last()["response"]["data"]
+    assert data["term"] == 1
+    assert data["install_time"].startswith("20")
 
 
 async def test_the_answer_to_one_request_does_not_decide_what_is_shown_of_another(audited):
-    """A secret can look like an answer of the server."""
+    """A secret can have the same content as one of the server's own responses."""
     await audited.enable()
     server = audited.server
-    shown = (await server.call("read", "auth/token/lookup-self")).data
-    await server.call("update", "kv-v1/a", shown)
+    lookup = (await server.call("read", "auth/token/lookup-self")).data
+    await server.call("update", "kv-v1/a", lookup)
     await server.call("read", "kv-v1/a")
-    assert audited.last()["response"]["data"]["creation_time"] == hashed(audited, str(shown["creation_time"]))
+    assert audited.last()["response"]["data"]["creation_time"] == hashed(audited, str(lookup["creation_time"]))
 
 
 async def test_the_hash_is_the_one_the_api_gives(audited):
     await audited.enable()
-    found = await audited.server.call("update", "sys/audit-hash/file", {"input": "v"})
-    assert found.data == {"hash": hashed(audited, "v")}
+    response = await audited.server.call("update", "sys/audit-hash/file", {"input": "v"})
+    assert response.data == {"hash": hashed(audited, "v")}
 
 
 async def test_equal_texts_have_other_hashes_on_another_device(audited):
@@ -141,15 +141,15 @@ async def test_keys_that_are_no_secret(audited):
     await server.call("update", "sys/mounts/kv-v1/tune", settings)
     await server.call("update", "kv-v1/a", {"s": "v", "t": "v", "l": ["x", 1, {"y": 2}], "m": {"s": 3}})
     await server.call("read", "kv-v1/a")
-    entry = [each for each in audited.entries() if each["request"].get("operation") == "create"][-1]
-    asked = entry["request"]["data"]
-    assert asked["s"] == "v"
-    assert asked["t"] == hashed(audited, "v")
-    assert asked["l"] == ["x", 1, {"y": hashed(audited, "2")}]
-    assert asked["m"] == {"s": 3}
-    answered = audited.last()["response"]["data"]
-    assert answered["s"] == "v"
-    assert answered["l"][0] == hashed(audited, "x")
+    entry = [entry for entry in audited.entries() if entry["request"].get("operation") == "create"][-1]
+    request_data = entry["request"]["data"]
+    assert request_data["s"] == "v"
+    assert request_data["t"] == hashed(audited, "v")
+    assert request_data["l"] == ["x", 1, {"y": hashed(audited, "2")}]
+    assert request_data["m"] == {"s": 3}
+    response_data = audited.last()["response"]["data"]
+    assert response_data["s"] == "v"
+    assert response_data["l"][0] == hashed(audited, "x")
 
 
 async def test_a_wrapped_answer_shows_where_it_is(audited):
@@ -185,7 +185,7 @@ async def test_refusals_name_policy_rule_and_reason(audited):
     await audited.enable()
     await server.policy("reader", 'path "kv-v1/*" { capabilities = ["read"] }')
     token = await server.token(["reader"])
-    with pytest.raises(PermissionDenied) as refused:
+    with pytest.raises(PermissionDenied) as denied:
         await server.call("update", "kv-v1/a", {"k": "v"}, token)
     for entry in audited.entries()[-2:]:
         verdict = entry["auth"]["policy_results"]
@@ -194,7 +194,7 @@ async def test_refusals_name_policy_rule_and_reason(audited):
         assert verdict["denying_policies"] == [{"name": "reader", "namespace_id": "root", "type": "acl"}]
         assert verdict["reason"] == "the rule does not grant create"
         assert entry["error"] == "1 error occurred:\n\t* permission denied\n\n"
-    assert "rule" not in str(refused.value)
+    assert "rule" not in str(denied.value)
     with pytest.raises(PermissionDenied):
         await server.call("read", "sys/audit", token=await server.token(["default"]))
     assert audited.last()["auth"]["policy_results"] == {"allowed": False, "reason": "no rule for this path"}
@@ -247,7 +247,7 @@ async def test_entries_show_the_kind_of_an_error_and_hash_its_text(audited):
 
 @pytest.mark.parametrize("raw", ["false", "true"])
 async def test_request_headers_that_are_named(audited, raw):
-    """One that is to be hashed is hashed on a device that shows everything else, too."""
+    """A header that is configured to be hashed is hashed even on a ``log_raw`` device."""
     server = audited.server
     await audited.enable(log_raw=raw)
     await server.call("update", "sys/config/auditing/request-headers/X-Shown", {"hmac": False})
@@ -255,7 +255,7 @@ async def test_request_headers_that_are_named(audited, raw):
     await server.call("read", "sys/mounts", headers={"x-shown": "a", "x-hidden": "b", "x-other": "c"})
     assert audited.last()["request"]["headers"] == {"x-shown": ["a"], "x-hidden": [hashed(audited, "b")]}
     listed = await server.call("read", "sys/config/auditing/request-headers")
-    assert {name: each["hmac"] for name, each in listed.data["headers"].items()} == {
+    assert {name: config["hmac"] for name, config in listed.data["headers"].items()} == {
         "correlation-id": False, "user-agent": False, "x-correlation-id": False, "x-hidden": True, "x-shown": False,
     }  # fmt: skip
     await server.call("delete", "sys/config/auditing/request-headers/x-shown")
@@ -285,7 +285,7 @@ async def test_very_many_values_are_hashed_as_one(audited):
     await audited.enable()
     await audited.server.call("update", "kv-v1/long", {"v": [["hunter2"] * 1000] * 101})
     await audited.server.call("read", "kv-v1/long")
-    entries = [each for each in audited.entries() if each["request"]["path"] == "kv-v1/long"]
+    entries = [entry for entry in audited.entries() if entry["request"]["path"] == "kv-v1/long"]
     assert entries[0]["request"]["data"].startswith("hmac-sha256:")
     assert entries[-1]["response"]["data"] == entries[0]["request"]["data"]
     assert "hunter2" not in audited.text()
@@ -303,7 +303,7 @@ async def test_equal_reads_have_equal_entries(audited):
     await audited.server.call("update", "kv-v2/data/a", {"data": {"k": "v"}})
     for _ in range(2):
         await audited.server.call("read", "kv-v2/data/a")
-    first, second = (each["response"]["data"] for each in audited.entries()[-3::2])
+    first, second = (entry["response"]["data"] for entry in audited.entries()[-3::2])
     assert first == second
     assert first["data"] == {"k": hashed(audited, "v")}
 
@@ -311,8 +311,8 @@ async def test_equal_reads_have_equal_entries(audited):
 async def test_all_tokens_with_the_same_policies_are_one_client(audited):
     await audited.enable()
     await audited.server.call("read", "sys/mounts")
-    wanted = hashlib.sha256(b"root\x00root").digest()
-    assert audited.last()["request"]["client_id"] == base64.b64encode(wanted).decode()
+    expected = hashlib.sha256(b"root\x00root").digest()
+    assert audited.last()["request"]["client_id"] == base64.b64encode(expected).decode()
 
 
 async def test_a_made_token_is_called_by_its_name(audited):
@@ -340,6 +340,6 @@ async def test_a_deleted_namespace_does_not_stay_in_memory(audited):
     await server.call("delete", "sys/namespaces/a")
     await asyncio.gather(*namespaces._deletions)
     if server.core.anomalies is not None:
-        await server.core.anomalies.process()  # it has the requests of the last seconds
+        await server.core.anomalies.process()  # The detector still references the most recent requests.
     gc.collect()
     assert tenant() is None

@@ -1,4 +1,4 @@
-"""A real server whose audit device fails under load: nothing that was answered is missing, and nothing hangs."""
+"""A real server whose audit device fails under load logs every successful request, and no request hangs."""
 
 from __future__ import annotations
 
@@ -24,36 +24,39 @@ from caveau.server.logs.logs import archives
 from caveau.tests.server.running import Run, port_of
 
 pytestmark = pytest.mark.slow
-LONGEST = 10.0  # seconds that a request may take
+LONGEST = 10.0
 
 
 @dataclass
 class Load:
-    """What came of the requests: ids of those that were answered, texts of those that were refused."""
+    """The results of a load run: IDs of successful requests, bodies of 5xx responses, and the highest latency."""
 
-    answered: list[Any] = field(default_factory=list)
-    refused: list[str] = field(default_factory=list)
-    longest: float = 0.0
+    succeeded: list[Any] = field(default_factory=list)
+    failed: list[str] = field(default_factory=list)
+    max_latency: float = 0.0
 
 
 @dataclass
 class Loaded:
+    """An HTTP load generator for a running server."""
+
     run: Run
     port: int
     token: str
 
     async def ask(self, load: Load, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes) -> None:
-        began = time.monotonic()
+        """Send one request and record its outcome in ``load``."""
+        start = time.monotonic()
         writer.write(request)
         head = (await reader.readuntil(b"\r\n\r\n")).decode()
-        found = re.search(r"Content-Length: (\d+)", head)
-        body = await reader.readexactly(int(found[1]) if found else 0)
-        load.longest = max(load.longest, time.monotonic() - began)
+        length = re.search(r"Content-Length: (\d+)", head)
+        body = await reader.readexactly(int(length[1]) if length else 0)
+        load.max_latency = max(load.max_latency, time.monotonic() - start)
         if head.startswith("HTTP/1.1 200"):
-            answer = json.loads(body)
-            load.answered.append(answer.get("request_id") or answer)
+            response = json.loads(body)
+            load.succeeded.append(response.get("request_id") or response)
         elif head.startswith("HTTP/1.1 5"):
-            load.refused.append(body.decode())
+            load.failed.append(body.decode())
 
     def request(self, verb: str, path: str, body: object = None) -> bytes:
         raw = b"" if body is None else json.dumps(body).encode()
@@ -71,7 +74,7 @@ class Loaded:
         return load
 
     def load(self, enough: Callable[[Load], object]) -> Load:
-        """Eight clients write and read until there was ``enough``."""
+        """Write and read from eight concurrent clients until ``enough`` returns true."""
         return asyncio.run(self._load(enough))
 
     async def _load(self, enough: Callable[[Load], object]) -> Load:
@@ -93,7 +96,8 @@ class Loaded:
 
 
 def answers(number: int) -> Callable[[Load], bool]:
-    return lambda load: len(load.answered) >= number
+    """Return a stop condition that holds once ``number`` requests have succeeded."""
+    return lambda load: len(load.succeeded) >= number
 
 
 @pytest.fixture
@@ -109,35 +113,38 @@ def loaded(tmp_path) -> Iterator[Loaded]:
 
 
 def recorded(*files: Path) -> tuple[set[str], set[str]]:
-    """Ids of the requests and of the responses in the log; every line has to be whole."""
-    found: dict[str, set[str]] = {"request": set(), "response": set()}
+    """Return the IDs of the request entries and of the response entries in the log. Every line must be complete."""
+    ids: dict[str, set[str]] = {"request": set(), "response": set()}
     for file in files:
         for line in file.read_bytes().splitlines():
             entry = json.loads(line)
-            found[entry["type"]].add(entry["request"]["id"])
-    return found["request"], found["response"]
+            ids[entry["type"]].add(entry["request"]["id"])
+    return ids["request"], ids["response"]
 
 
 def check(load: Load, *files: Path) -> None:
+    """Assert that every successful request was logged with its response, and that none was too slow."""
     requests, responses = recorded(*files)
-    assert load.answered
-    assert set(load.answered) - requests == set()
-    assert set(load.answered) - responses == set()
-    assert load.longest < LONGEST
+    assert load.succeeded
+    assert set(load.succeeded) - requests == set()
+    assert set(load.succeeded) - responses == set()
+    assert load.max_latency < LONGEST
 
 
 def enable(loaded: Loaded, type_: str, **options: str) -> None:
     load = loaded.once("POST", "sys/audit/d", {"type": type_, "options": options})
-    assert load.refused == []
+    assert load.failed == []
 
 
 @contextlib.contextmanager
 def small_disk(path: Path, kilobytes: int, server: int) -> Iterator[str]:
-    """Makes ``path`` a file system of its own, and tells what a full one is called. Where that is not permitted, as
-    in many a container, the files of the process ``server`` may not grow beyond that size."""
+    """Mount a small file system at ``path``, and yield the error message for a full disk.
+
+    Where mounting is not permitted, as in many containers, limit the file size of the process ``server`` instead.
+    """
     path.mkdir()
-    made = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={kilobytes}k", "tmpfs", path], capture_output=True)
-    if made.returncode:
+    mount = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={kilobytes}k", "tmpfs", path], capture_output=True)
+    if mount.returncode:
         _, hard = resource.prlimit(server, resource.RLIMIT_FSIZE)
         resource.prlimit(server, resource.RLIMIT_FSIZE, (kilobytes * 1024, hard))
         yield "File too large"
@@ -152,7 +159,7 @@ def test_rotation_under_load(loaded, tmp_path):
     file = tmp_path / "audit" / "audit.log"
     enable(loaded, "file", file_path=str(file), rotate_bytes="300000")
     load = loaded.load(answers(1000))
-    assert load.refused == []
+    assert load.failed == []
     assert len(archives(file)) > 2
     check(load, *archives(file), file)
 
@@ -165,7 +172,8 @@ def test_moved_and_reopened_under_load(loaded, tmp_path):
 
     def move() -> None:
         for number, name in enumerate(moved):
-            while not file.exists() or file.stat().st_size < 100_000:  # the server makes it anew with its next entry
+            # The server recreates the file with its next entry.
+            while not file.exists() or file.stat().st_size < 100_000:
                 time.sleep(0.01)
             file.rename(name)
             if number % 2:
@@ -174,8 +182,8 @@ def test_moved_and_reopened_under_load(loaded, tmp_path):
     mover = threading.Thread(target=move)
     mover.start()
     load = loaded.load(lambda load: not mover.is_alive())
-    assert loaded.load(answers(10)).refused == []  # so that there is a file again
-    assert load.refused == []
+    assert loaded.load(answers(10)).failed == []  # This makes the server create the file again.
+    assert load.failed == []
     check(load, *moved, file)
 
 
@@ -185,7 +193,7 @@ def test_the_file_is_deleted(loaded, tmp_path):
     loaded.load(answers(200))
     file.unlink()
     load = loaded.load(answers(200))
-    assert load.refused == []
+    assert load.failed == []
     check(load, file)
 
 
@@ -194,14 +202,14 @@ def test_the_disk_is_full(loaded, tmp_path):
     with small_disk(disk, 400, loaded.run.process.pid) as full:
         file = disk / "audit.log"
         enable(loaded, "file", file_path=str(file))
-        load = loaded.load(lambda load: len(load.refused) > 100)  # until not even a short entry fits
+        load = loaded.load(lambda load: len(load.failed) > 100)  # Continue until even a short entry no longer fits.
         check(load, file)
-        assert f"d/ ({full})" in load.refused[-1]
+        assert f"d/ ({full})" in load.failed[-1]
         health = loaded.once("GET", "sys/health")
-        assert health.answered[0]["audit_failing"] == {"d/": full}
+        assert health.succeeded[0]["audit_failing"] == {"d/": full}
         os.truncate(file, 0)
-        after = loaded.load(answers(50))  # with more, the disk is full again
-        assert after.refused == []
+        after = loaded.load(answers(50))  # More requests would fill the disk again.
+        assert after.failed == []
         check(after, file)
 
 
@@ -210,6 +218,6 @@ def test_a_socket_hangs(loaded):
         server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         host, port = server.getsockname()
         enable(loaded, "socket", address=f"{host}:{port}")
-        load = loaded.load(lambda load: load.refused)  # nobody reads
-        assert "d/ (" in load.refused[-1]
-        assert load.longest < LONGEST
+        load = loaded.load(lambda load: load.failed)  # The peer never reads.
+        assert "d/ (" in load.failed[-1]
+        assert load.max_latency < LONGEST

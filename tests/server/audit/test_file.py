@@ -53,7 +53,7 @@ def test_set_aside_by_size_and_kept_in_number(path):
     for number in range(5):
         device.write([b"line %d..\n" % number])
     assert path.read_bytes() == b"line 4..\n"
-    assert [each.read_bytes() for each in archives(path)] == [b"line 2..\n", b"line 3..\n"]
+    assert [archive.read_bytes() for archive in archives(path)] == [b"line 2..\n", b"line 3..\n"]
 
 
 def test_a_link_stays_where_it_is(path, tmp_path):
@@ -63,11 +63,11 @@ def test_a_link_stays_where_it_is(path, tmp_path):
     device.write([b"one\n"])
     device.write([b"two\n"])
     assert (path.is_symlink(), path.read_bytes()) == (True, b"two\n")
-    assert [each.read_bytes() for each in archives(path.resolve())] == [b"one\n"]
+    assert [archive.read_bytes() for archive in archives(path.resolve())] == [b"one\n"]
 
 
 def test_a_device_stays_what_it_is(path):
-    """``/dev/null`` has to be writable for everybody, and ``/dev/stdout`` not to become a file."""
+    """``/dev/null`` must stay world-writable, and ``/dev/stdout`` must not be replaced by a regular file."""
     os.mkfifo(path)
     path.chmod(0o622)
     reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
@@ -81,9 +81,9 @@ def test_a_device_stays_what_it_is(path):
 
 
 def test_only_what_needs_no_waiting_is_written_at_once(path, monkeypatch):
-    """The event loop does this. To open, rename or delete a file takes long on a busy disk."""
-    answers = True
-    monkeypatch.setattr("caveau.server.audit.disk.Disk.answers", lambda _: answers)
+    """Inline writes run on the event loop, and opening, renaming or deleting a file is slow on a busy disk."""
+    responsive = True
+    monkeypatch.setattr("caveau.server.audit.disk.Disk.answers", lambda _: responsive)
     device = FileDevice(path, rotate_bytes=10)
     assert not device.write_at_once([b"a\n"])  # the file is not open
     device.write([b"b\n"])
@@ -93,7 +93,7 @@ def test_only_what_needs_no_waiting_is_written_at_once(path, monkeypatch):
     path.unlink()
     assert not device.write_at_once([b"e\n"])
     device.write([b"f\n"])
-    answers = False
+    responsive = False
     assert not device.write_at_once([b"g\n"])
     assert path.read_bytes() == b"f\n"
     device.close()
@@ -117,13 +117,13 @@ def test_set_aside_by_age(path, monkeypatch):
     device = FileDevice(path, rotate_seconds=60)
     device.write([b"a\n"])
     now += 59
-    device.open()  # is not a new file
+    device.open()  # Reopening does not reset the file's age.
     device.write([b"b\n"])
     assert archives(path) == []
     now += 1
     device.write([b"c\n"])
     assert path.read_bytes() == b"c\n"
-    assert [each.read_bytes() for each in archives(path)] == [b"a\nb\n"]
+    assert [archive.read_bytes() for archive in archives(path)] == [b"a\nb\n"]
 
 
 def test_a_group_that_does_not_fit_is_taken_back(path, monkeypatch):
@@ -178,7 +178,7 @@ def test_only_the_end_of_a_long_log_stays_in_the_system_s_cache(path, monkeypatc
     with path.open("ab") as same:
         for _ in range(40):
             device.write([line])
-            os.fsync(same.fileno())  # as if the disk were quicker than the requests
+            os.fsync(same.fileno())  # Simulate a disk that is faster than the requests.
             for thread in threading.enumerate():
                 if thread.name == "audit cache":
                     thread.join()

@@ -1,4 +1,4 @@
-"""The language of filters, and leaving fields out."""
+"""Filter expressions and field exclusions of audit devices."""
 
 from __future__ import annotations
 
@@ -67,12 +67,12 @@ def test_invalid_conditions_are_refused(text):
 
 
 def test_fields_are_left_out_where_the_condition_holds():
-    given = [
+    rules = [
         {"condition": "mount_type == kv", "fields": ["/request/data", "/auth/policies"]},
         {"condition": "mount_type == pki", "fields": ["/type"]},
         {"fields": ["/request/path", "/x/y"]},
     ]
-    entry = without(json.loads(json.dumps(ENTRY)), exclusions(json.dumps(given)))
+    entry = without(json.loads(json.dumps(ENTRY)), exclusions(json.dumps(rules)))
     assert "data" not in entry["request"]
     assert "path" not in entry["request"]
     assert entry["auth"] == {}

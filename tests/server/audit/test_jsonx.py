@@ -11,7 +11,7 @@ from caveau.framework.errors import InvalidRequest
 
 
 def parsed(line: bytes) -> dict[str, Any]:
-    """An entry, as a program for Vault's format reads it."""
+    """Parse an entry as a consumer of Vault's JSONx format would."""
     assert line.count(b"\n") == 1
     return value(ElementTree.fromstring(b'<json:object xmlns:json="json">' + line + b"</json:object>"))
 
@@ -20,9 +20,9 @@ def value(element: ElementTree.Element) -> Any:
     text = element.text or ""
     match element.tag.removeprefix("{json}"):
         case "object":
-            return {each.get("name", ""): value(each) for each in element}
+            return {child.get("name", ""): value(child) for child in element}
         case "array":
-            return [value(each) for each in element]
+            return [value(child) for child in element]
         case "boolean":
             return text == "true"
         case "number":
@@ -74,8 +74,8 @@ async def test_the_last_readers_are_looked_up_in_a_log_with_json(audited, tmp_pa
     await audited.server.call("update", "sys/audit/b", {"type": "file", "options": files["json"]})
     await audited.server.call("read", "sys/mounts")
     paths: list[str] = []
-    async with asyncio.timeout(30):  # only one of the devices has written the entry for certain
+    async with asyncio.timeout(30):  # Only one of the devices is guaranteed to have written the entry so far.
         while "sys/mounts" not in paths:
             await asyncio.sleep(0.01)
-            found = await audited.server.call("read", "sys/internal/audit/requests")
-            paths = [each["path"] for each in found.data["requests"]]
+            response = await audited.server.call("read", "sys/internal/audit/requests")
+            paths = [request["path"] for request in response.data["requests"]]

@@ -1,4 +1,4 @@
-"""Secrets reach neither the audit log nor the server's log by an unusual way."""
+"""Secrets do not leak into the audit log or the server log through unusual code paths."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SECRET = "hunter2"
 
 @pytest.fixture
 def server_log(caplog):
-    """Returns all that the server has logged so far, at the most verbose level."""
+    """Return a function that returns everything the server has logged so far, at the most verbose level."""
     caplog.set_level(TRACE, "caveau")
     return lambda: caplog.text + str([vars(record) for record in caplog.records])
 

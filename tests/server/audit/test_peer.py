@@ -1,4 +1,4 @@
-"""The same requests in the audit logs of Caveau and of a real OpenBao: the same keys, hashed in the same places."""
+"""For the same requests, the audit logs of Caveau and a real OpenBao have the same keys and hash the same values."""
 
 from __future__ import annotations
 
@@ -51,19 +51,20 @@ REQUESTS: list[tuple[str, str, str, object, dict[str, str]]] = [
     ("GET", "root", "sys/policies/acl/p", None, {}),
     ("GET", "root", "sys/key-status", None, {}),
 ]
-OURS = {  # beside OpenBao's keys
+OURS = {  # Keys that only Caveau logs.
     "auth.policy_results.rule", "auth.policy_results.reason", "auth.policy_results.denying_policies",
-    "request.headers", "request.headers.user-agent.0",  # which Vault records by default
+    "request.headers", "request.headers.user-agent.0",  # Vault records these by default.
     "request.mount_accessor", "response.mount_accessor", "response.warnings",
     "response.data.last_updated_by", "response.data.versions.1.created_by", "response.data.versions.1.deleted_by",
 }  # fmt: skip
 THEIRS = {
-    "auth.entity_created",  # of a login
-    "response.data.error", "response.warnings",  # where the texts of the two servers differ
+    "auth.entity_created",  # Logged for a login.
+    "response.data.error", "response.warnings",  # The two servers word these differently.
 }  # fmt: skip
 
 
 def log_of(command: list[str], tmp_path: Path, port: int) -> list[dict[str, Any]]:
+    """Start a dev server with ``command``, send it ``REQUESTS``, and return the resulting audit entries."""
     tmp_path.mkdir()
     log = tmp_path / "audit.log"
     (tmp_path / "c.hcl").write_text(f'audit "file" "main" {{\n options {{ file_path = "{log}" }}\n}}\n')
@@ -87,17 +88,18 @@ def log_of(command: list[str], tmp_path: Path, port: int) -> list[dict[str, Any]
 
 
 def ready(port: int) -> bool:
-    """Whether ``secret/`` is there: development servers mount it after they have begun to answer."""
+    """Return whether ``secret/`` is mounted. Dev servers mount it only after they have started serving."""
     return ask(port, "GET", "root", "secret/config", None, {}) == 200
 
 
 def ask(port: int, verb: str, token: str, path: str, body: object, headers: dict[str, str]) -> int:
+    """Send a request and return its status, or 0 if the connection fails."""
     raw = None if body is None else json.dumps(body).encode()
-    given = headers | ({"X-Vault-Token": token} if token else {})
+    all_headers = headers | ({"X-Vault-Token": token} if token else {})
     try:
-        request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/{path}", raw, given, method=verb)
-        with urllib.request.urlopen(request, timeout=10) as answer:
-            return int(answer.status)
+        request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/{path}", raw, all_headers, method=verb)
+        with urllib.request.urlopen(request, timeout=10) as response:
+            return int(response.status)
     except urllib.error.HTTPError as error:
         with error:
             return error.code
@@ -105,33 +107,34 @@ def ask(port: int, verb: str, token: str, path: str, body: object, headers: dict
         return 0
 
 
-def shape(value: Any, place: str = "") -> Iterator[str]:
-    """Places of an entry, each with whether it is hashed."""
+def shape(value: Any, field_path: str = "") -> Iterator[str]:
+    """Yield the path of every field in an entry, with its type or whether it is hashed."""
     if isinstance(value, dict):
-        yield f"{place}: object"
-        for key, each in value.items():
-            yield from shape(each, f"{place}.{key}" if place else key)
+        yield f"{field_path}: object"
+        for key, child in value.items():
+            yield from shape(child, f"{field_path}.{key}" if field_path else key)
     elif isinstance(value, list):
-        yield f"{place}: list"
-        for each in value[:1]:
-            yield from shape(each, f"{place}.0")
+        yield f"{field_path}: list"
+        for child in value[:1]:
+            yield from shape(child, f"{field_path}.0")
     elif isinstance(value, str):
         is_time = value[:4].isdigit() and "T" in value and value.endswith("Z")
-        yield f"{place}: {'time' if is_time else 'hash' if value.startswith('hmac-sha256:') else 'text'}"
+        yield f"{field_path}: {'time' if is_time else 'hash' if value.startswith('hmac-sha256:') else 'text'}"
     else:
-        yield f"{place}: {'null' if value is None else type(value).__name__}"
+        yield f"{field_path}: {'null' if value is None else type(value).__name__}"
 
 
 def place(line: str) -> str:
     return line.partition(":")[0]
 
 
-def within(line: str, places: set[str]) -> bool:
-    return any(place(line) == each or place(line).startswith(each + ".") for each in places)
+def within(line: str, prefixes: set[str]) -> bool:
+    """Return whether the field in ``line`` is one of ``prefixes`` or nested in one."""
+    return any(place(line) == prefix or place(line).startswith(prefix + ".") for prefix in prefixes)
 
 
 def seen(entry: dict[str, Any]) -> tuple[Any, ...] | None:
-    """What a report gets from an entry, without what differs in each run."""
+    """Return the fields that a report extracts from an entry, except those that differ between runs."""
     access = parse(entry)
     return access and (*access[2:], bool(access.entity_id))
 
@@ -143,16 +146,19 @@ def test_entries_have_openbao_s_shape(tmp_path: Path) -> None:
         (e["type"], e["request"]["path"], e["request"]["operation"]) for e in theirs
     ]
     assert [seen(entry) for entry in ours] == [seen(entry) for entry in theirs]
-    wrong = []
+    differences = []
     for one, other in zip(ours, theirs, strict=True):
         mine, real = set(shape(one)), set(shape(other))
-        if "response.data.http_raw_body: hash" in real - mine:  # OpenBao has the answer for a deleted version as text
+        # OpenBao logs the response for a deleted version as a string.
+        if "response.data.http_raw_body: hash" in real - mine:
             continue
-        # as in Vault, numbers and times that clients have sent are hashed; in OpenBao, they are not
-        more = {f"{place(line)}: hash" for line in real if line.endswith((": int", ": float", ": time"))} & mine - real
-        mine -= more
-        real = {line for line in real if f"{place(line)}: hash" not in more}
-        told = f"{one['type']} {one['request']['operation']} {one['request']['path']}"
-        wrong += [f"{told}: only ours: {line}" for line in sorted(mine - real) if not within(line, OURS)]
-        wrong += [f"{told}: only theirs: {line}" for line in sorted(real - mine) if not within(line, THEIRS)]
-    assert wrong == []
+        # Like Vault, Caveau hashes numbers and times that clients sent. OpenBao does not.
+        hashed_only_here = {
+            f"{place(line)}: hash" for line in real if line.endswith((": int", ": float", ": time"))
+        } & mine - real
+        mine -= hashed_only_here
+        real = {line for line in real if f"{place(line)}: hash" not in hashed_only_here}
+        label = f"{one['type']} {one['request']['operation']} {one['request']['path']}"
+        differences += [f"{label}: only ours: {line}" for line in sorted(mine - real) if not within(line, OURS)]
+        differences += [f"{label}: only theirs: {line}" for line in sorted(real - mine) if not within(line, THEIRS)]
+    assert differences == []

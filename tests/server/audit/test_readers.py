@@ -25,9 +25,9 @@ async def test_the_last_readers_of_a_secret(audited, tmp_path):
     await server.call("read", "kv-v2/data/db")
     with pytest.raises(PermissionDenied):
         await server.call("read", PATH, {"path": "kv-v2/data/db"}, token)
-    assert len(await asyncio.to_thread(os.listdir, tmp_path)) > 1  # the log was rotated meanwhile
-    found = (await server.call("read", PATH, {"path": "kv-v2/data/db"})).data["readers"]
-    assert [(each["identity"], each["address"]) for each in found] == [
+    assert len(await asyncio.to_thread(os.listdir, tmp_path)) > 1  # The log was rotated in the meantime.
+    readers = (await server.call("read", PATH, {"path": "kv-v2/data/db"})).data["readers"]
+    assert [(reader["identity"], reader["address"]) for reader in readers] == [
         ("root", "127.0.0.1"),
         ("token-backup (reader)", "10.0.0.7"),
     ]
@@ -50,15 +50,15 @@ async def test_the_last_requests_by_kind_and_path(audited, tmp_path):
     with pytest.raises(PermissionDenied):
         await server.call("read", "kv-v2/data/team/db", token=token)
 
-    async def paths(**asked: str) -> list[tuple[str, str]]:
-        found = (await server.call("read", "sys/internal/audit/requests", asked)).data["requests"]
-        assert "a secret value" not in str(found)
-        return [(each["operation"], each["path"]) for each in found]
+    async def paths(**params: str) -> list[tuple[str, str]]:
+        requests = (await server.call("read", "sys/internal/audit/requests", params)).data["requests"]
+        assert "a secret value" not in str(requests)
+        return [(request["operation"], request["path"]) for request in requests]
 
     assert (await paths(limit="2"))[0] == ("read", "kv-v2/data/team/db")
     assert await paths(kind="refusals") == [("read", "kv-v2/data/team/db")]
     secrets = ["otp/code/ann", *(f"kv-v2/data/{name}" for name in ("other", "team", "team/db", "team/db"))]
-    assert await paths(kind="reads") == [("read", each) for each in secrets]  # and no settings
+    assert await paths(kind="reads") == [("read", secret) for secret in secrets]  # Reads of settings are not included.
     assert await paths(kind="reads", path="kv-v2/team/") == [("read", "kv-v2/data/team/db")] * 2
     assert len(await paths(path="kv-v2/team/db")) == 5
     for wrong in ({"kind": "writes"}, {"limit": "0"}, {"limit": "1001"}):
@@ -79,15 +79,15 @@ async def test_a_new_namespace_does_not_show_the_requests_to_a_former_one_of_its
             await asyncio.gather(*server.core.namespaces._deletions)
 
     async def reads(namespace: str) -> list[str]:
-        asked = {"kind": "reads"}
-        found = await server.call("read", "sys/internal/audit/requests", asked, namespace=namespace)
-        return [each["path"] for each in found.data["requests"]]
+        params = {"kind": "reads"}
+        response = await server.call("read", "sys/internal/audit/requests", params, namespace=namespace)
+        return [request["path"] for request in response.data["requests"]]
 
     assert await reads("team/") == ["kv/new"]
     assert await reads("") == ["team/kv/new", "team/kv/old"]
     for secret, readers in (("old", 0), ("new", 1)):
-        found = await server.call("read", PATH, {"path": f"kv/{secret}"}, namespace="team/")
-        assert len(found.data["readers"]) == readers
+        response = await server.call("read", PATH, {"path": f"kv/{secret}"}, namespace="team/")
+        assert len(response.data["readers"]) == readers
 
 
 async def test_requests_to_namespaces_below_are_only_shown_to_those_who_may_see_them_there(audited, tmp_path):
@@ -103,16 +103,18 @@ async def test_requests_to_namespaces_below_are_only_shown_to_those_who_may_see_
     await server.call("update", "kv-v1/a", {"a": "1"})
     await server.call("read", "kv-v1/a")
 
-    async def seen(*places: str) -> tuple[set[str], set[str]]:
-        """The secrets whose reads a token sees that may ask for them in these namespaces."""
+    async def seen(*namespaces: str) -> tuple[set[str], set[str]]:
+        """Return the secrets whose reads are visible to a token that may query the audit log in these namespaces."""
         rule = 'path "%ssys/internal/audit/*" { capabilities = ["read", "sudo"] }'
-        await server.policy("p", "\n".join(rule % place for place in places))
+        await server.policy("p", "\n".join(rule % namespace for namespace in namespaces))
         token = await server.token(["p"])
-        asked = {"kind": "reads"}
-        found = (await server.call("read", "sys/internal/audit/requests", asked, token)).data["requests"]
+        params = {"kind": "reads"}
+        requests = (await server.call("read", "sys/internal/audit/requests", params, token)).data["requests"]
         secrets = ("kv-v1/a", "one/kv/a", "two/kv/a", "gone/kv/a")
-        read = {each for each in secrets if (await server.call("read", PATH, {"path": each}, token)).data["readers"]}
-        return {each["path"] for each in found}, read
+        read = {
+            secret for secret in secrets if (await server.call("read", PATH, {"path": secret}, token)).data["readers"]
+        }
+        return {request["path"] for request in requests}, read
 
     assert await seen("") == ({"kv-v1/a"},) * 2
     for team in ("one", "two", "gone"):

@@ -1,4 +1,4 @@
-"""The port for http-01, which everybody can reach while a certificate is requested."""
+"""The http-01 challenge port, which is publicly reachable while a certificate is being requested."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A listener gets its certificate from a pki mount of its own server, and another in time."""
+"""A listener gets its certificate from a pki mount on its own server, and renews it in time."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ from cryptography.x509.verification import PolicyBuilder, Store
 DAY = 86400
 
 
-def config(folder, *names: str) -> ListenerConfig:
-    storage = StorageConfig(type="sqlite", options={"path": str(folder / "caveau.db")})
+def config(directory, *names: str) -> ListenerConfig:
+    storage = StorageConfig(type="sqlite", options={"path": str(directory / "caveau.db")})
     listener = ListenerConfig(
         address="127.0.0.1:0",
         origin="f:1",
@@ -39,7 +39,7 @@ def config(folder, *names: str) -> ListenerConfig:
 
 
 async def shown(listener) -> x509.Certificate:
-    """What a client sees."""
+    """Connect to the listener and return the certificate that it presents."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     host, port = listener.address.rsplit(":", 1)
@@ -57,143 +57,144 @@ async def server():
 
 
 async def root(server) -> x509.Certificate:
+    """Generate a root CA in the pki mount and return its certificate."""
     await server.call("update", "sys/mounts/pki/tune", {"max_lease_ttl": "87600h"})
-    made = await server.call(
+    response = await server.call(
         "update", "pki/root/generate/internal", {"common_name": "R", "ttl": "87600h", "key_type": "ec"}
     )
-    return x509.load_pem_x509_certificate(made.data["certificate"].encode())
+    return x509.load_pem_x509_certificate(response.data["certificate"].encode())
 
 
 async def test_from_the_first_start_on(server, tmp_path):
     settings, renewals = config(tmp_path), []
     temporary = await asyncio.to_thread(provide, settings)
     async with serving(settings) as listener:
-        keeper = Keeper(server.core, listener, functools.partial(renewals.append, 1), asyncio.Lock())
-        assert await keeper.step() > 0  # there is no issuer yet
+        renewer = Keeper(server.core, listener, functools.partial(renewals.append, 1), asyncio.Lock())
+        assert await renewer.step() > 0  # There is no issuer yet.
         assert await shown(listener) == temporary.certificate
         ca = await root(server)
-        assert await keeper.step() > 0
+        assert await renewer.step() > 0
         first = await shown(listener)
         first.verify_directly_issued_by(ca)
         policy = PolicyBuilder().store(Store([ca])).time(first.not_valid_before_utc)
         policy.build_server_verifier(x509.DNSName("a.example")).verify(first, [])
         server.clock.advance(19 * DAY)
-        assert await keeper.step() > 0
+        assert await renewer.step() > 0
         assert await shown(listener) == first
         server.clock.advance(2 * DAY)
         await server.seal()
-        assert await keeper.step() > 0  # what it has is good until it is open again
+        assert await renewer.step() > 0  # The current certificate stays in use until the server is unsealed.
         assert await shown(listener) == first
         await server.unseal()
-        assert await keeper.step() > 0
+        assert await renewer.step() > 0
         second = await shown(listener)
         assert second.not_valid_after_utc > first.not_valid_after_utc
         assert len(renewals) == 2
-    assert (await asyncio.to_thread(provide, settings)).certificate == second  # after a restart, sealed
+    assert (await asyncio.to_thread(provide, settings)).certificate == second  # As after a restart, while still sealed.
 
 
 @contextlib.asynccontextmanager
-async def with_keeper(server, folder, *names):
-    """A listener, and the keeper of its certificate."""
-    settings = config(folder, *names)
+async def with_keeper(server, directory, *names):
+    """Yield a listener and its certificate renewer."""
+    settings = config(directory, *names)
     await asyncio.to_thread(provide, settings)
     async with serving(settings) as listener:
         yield listener, Keeper(server.core, listener, lambda: None, asyncio.Lock())
 
 
 async def test_another_certificate_when_the_authority_was_made_again(server, tmp_path):
-    """Users who start again with their CA install the new root, and could not reach the server for weeks."""
+    """Users who recreate their CA install the new root, and would otherwise be unable to reach the server for weeks."""
     first = await root(server)
-    async with with_keeper(server, tmp_path) as (listener, keeper):
-        await keeper.step()
+    async with with_keeper(server, tmp_path) as (listener, renewer):
+        await renewer.step()
         before = await shown(listener)
-        await root(server)  # the old one is still there
-        await keeper.step()
+        await root(server)  # The old root still exists.
+        await renewer.step()
         assert await shown(listener) == before
         await server.call("delete", "pki/root")
-        await keeper.step()  # until there is a new one
+        await renewer.step()  # The certificate is kept until there is a new root.
         assert await shown(listener) == before
         second = await root(server)
         assert second != first
-        await keeper.step()
+        await renewer.step()
         (await shown(listener)).verify_directly_issued_by(second)
         await server.call("delete", "sys/mounts/pki")
-        assert await keeper.step() > 0
+        assert await renewer.step() > 0
         await server.call("update", "sys/mounts/pki", {"type": "pki"})
         third = await root(server)
-        await keeper.step()
+        await renewer.step()
         (await shown(listener)).verify_directly_issued_by(third)
 
 
 async def test_another_certificate_when_it_was_revoked(server, tmp_path):
     await root(server)
-    async with with_keeper(server, tmp_path) as (listener, keeper):
-        await keeper.step()
+    async with with_keeper(server, tmp_path) as (listener, renewer):
+        await renewer.step()
         first = await shown(listener)
         await server.call("update", "pki/revoke", {"serial_number": f"{first.serial_number:x}"})
-        await keeper.step()
+        await renewer.step()
         second = await shown(listener)
         assert second != first
-        await keeper.step()
+        await renewer.step()
         assert await shown(listener) == second
 
 
 async def test_another_certificate_when_the_clock_was_ahead(server, tmp_path):
-    """Clients would refuse the old one until its time has come."""
+    """Clients would reject the old certificate as not yet valid."""
     await root(server)
-    async with with_keeper(server, tmp_path) as (listener, keeper):
+    async with with_keeper(server, tmp_path) as (listener, renewer):
         server.clock.advance(DAY)
-        await keeper.step()
+        await renewer.step()
         server.clock.advance(-DAY)
-        await keeper.step()
+        await renewer.step()
         assert (await shown(listener)).not_valid_before_utc.timestamp() < server.clock.time()
 
 
 async def test_other_names_after_a_reload(server, tmp_path):
-    """The address of a server at home can change. And a file that is the user's from now on is never replaced."""
+    """The address of a home server can change. A certificate file that the user supplies is never replaced."""
     await root(server)
-    async with with_keeper(server, tmp_path) as (listener, keeper):
-        await keeper.step()
+    async with with_keeper(server, tmp_path) as (listener, renewer):
+        await renewer.step()
         await listener.reload(config(tmp_path, "b.example", "192.0.2.5"))
-        await keeper.step()
+        await renewer.step()
         names = (await shown(listener)).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         assert names.get_values_for_type(x509.DNSName) == ["b.example"]
-        own = tmp_path / "own.pem"
+        user_file = tmp_path / "own.pem"
         pem = (await asyncio.to_thread(provide, config(tmp_path / "other", "c.example"))).pem
-        await asyncio.to_thread(own.write_bytes, pem)
-        await listener.reload(ListenerConfig(tls_cert_file=str(own), tls_key_file=str(own)))
-        await keeper.step()
-        assert await asyncio.to_thread(own.read_bytes) == pem
+        await asyncio.to_thread(user_file.write_bytes, pem)
+        await listener.reload(ListenerConfig(tls_cert_file=str(user_file), tls_key_file=str(user_file)))
+        await renewer.step()
+        assert await asyncio.to_thread(user_file.read_bytes) == pem
 
 
 async def test_a_name_that_the_issuer_may_not_certify_does_not_stand_in_the_way_of_the_others(server, tmp_path, caplog):
-    """The data was restored on a machine with another name, which the old authority does not know."""
+    """The data was restored on a machine whose name is outside the name constraints of the existing CA."""
     limits = {"permitted_dns_domains": "old.example,localhost", "permitted_ip_ranges": "127.0.0.0/8"}
     await server.call("update", "pki/root/generate/internal", {"common_name": "R", "key_type": "ec", **limits})
-    async with with_keeper(server, tmp_path, "new", "localhost", "127.0.0.1", "192.0.2.5") as (listener, keeper):
-        await keeper.step()
+    async with with_keeper(server, tmp_path, "new", "localhost", "127.0.0.1", "192.0.2.5") as (listener, renewer):
+        await renewer.step()
         first = await shown(listener)
         names = first.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        assert [each.value for each in names] == ["localhost", ipaddress.ip_address("127.0.0.1")]
+        assert [name.value for name in names] == ["localhost", ipaddress.ip_address("127.0.0.1")]
         assert "no certificate for new, 192.0.2.5: the name constraints" in caplog.text
         await listener.reload(config(tmp_path, "localhost", "newer"))
-        await keeper.step()
+        await renewer.step()
         assert await shown(listener) == first
         assert "no certificate for newer: the name constraints" in caplog.text
 
 
 async def test_a_reload_ends_the_pause(server, tmp_path, monkeypatch):
-    """Users who have changed the names, or mended a mistake, do not wait for hours."""
+    """Users who have changed the names or fixed a mistake should not have to wait for hours."""
     monkeypatch.setattr("caveau.server.certificates.keeper._SOON", 3600.0)
     await root(server)
     settings, renewed = config(tmp_path), asyncio.Event()
     await asyncio.to_thread(provide, settings)
     async with serving(settings) as listener, asyncio.timeout(60):
-        keeper = Keeper(server.core, listener, renewed.set, asyncio.Lock())
-        running = asyncio.create_task(keeper.run())
+        renewer = Keeper(server.core, listener, renewed.set, asyncio.Lock())
+        running = asyncio.create_task(renewer.run())
         for name in ("a.example", "b.example"):
             await listener.reload(config(tmp_path, name))
-            keeper.reloaded()
+            renewer.reloaded()
             await renewed.wait()
             renewed.clear()
         running.cancel()
@@ -222,14 +223,14 @@ async def test_an_issuer_that_has_expired_is_named(server, tmp_path, caplog):
 
 async def test_nodes_with_the_same_names_share_one(server, tmp_path):
     await root(server)
-    found = []
-    for folder, names in (("a", ("x", "y")), ("b", ("y", "x")), ("c", ("x",))):
-        settings = config(tmp_path / folder, *names)
+    served = []
+    for directory, names in (("a", ("x", "y")), ("b", ("y", "x")), ("c", ("x",))):
+        settings = config(tmp_path / directory, *names)
         await asyncio.to_thread(provide, settings)
         async with serving(settings) as listener:
             await Keeper(server.core, listener, lambda: None, asyncio.Lock()).step()
-            found.append(await shown(listener))
-    assert found[0] == found[1] != found[2]
+            served.append(await shown(listener))
+    assert served[0] == served[1] != served[2]
 
 
 async def test_certificates_without_all_names_are_not_requested_in_a_tight_loop(server, tmp_path, monkeypatch):
@@ -243,8 +244,8 @@ async def test_certificates_without_all_names_are_not_requested_in_a_tight_loop(
     monkeypatch.setattr("caveau.server.certificates.keeper._obtain", obtain)
     await asyncio.to_thread(provide, settings)
     async with serving(settings) as listener:
-        mine = Keeper(server.core, listener, lambda: None, asyncio.Lock())
-        pauses = [await mine.step() for _ in range(3)]
+        renewer = Keeper(server.core, listener, lambda: None, asyncio.Lock())
+        pauses = [await renewer.step() for _ in range(3)]
         assert await shown(listener) == other.certificate
     assert pauses[0] < pauses[1] < pauses[2]
 
@@ -261,7 +262,7 @@ async def test_another_directory_issues_another_certificate(server, tmp_path):
     async with serving(dataclasses.replace(settings, tls_acme_ca_directory="other")) as listener:
         await Keeper(server.core, listener, lambda: None, asyncio.Lock()).step()
         second = await shown(listener)
-    assert [each.issuer.rfc4514_string() for each in (first, second)] == ["CN=R", "CN=Other"]
+    assert [certificate.issuer.rfc4514_string() for certificate in (first, second)] == ["CN=R", "CN=Other"]
 
 
 async def test_unexpected_errors_do_not_end_the_renewals(server, tmp_path, monkeypatch, caplog):
@@ -273,12 +274,12 @@ async def test_unexpected_errors_do_not_end_the_renewals(server, tmp_path, monke
         raise AttributeError("'str' object has no attribute 'get'")
 
     async with serving(settings) as listener:
-        keeper = Keeper(server.core, listener, lambda: None, asyncio.Lock())
+        renewer = Keeper(server.core, listener, lambda: None, asyncio.Lock())
         with monkeypatch.context() as patched:
             patched.setattr("caveau.server.certificates.keeper._obtain", broken)
-            assert await keeper.step() < await keeper.step()
+            assert await renewer.step() < await renewer.step()
         assert "AttributeError" in caplog.text
-        assert await keeper.step() > 0
+        assert await renewer.step() > 0
         assert await shown(listener) != temporary.certificate
 
 

@@ -1,4 +1,4 @@
-"""Every directive: its example is accepted, and a value of a wrong type is refused."""
+"""For every directive, its example is accepted and a value of the wrong type is rejected."""
 
 from __future__ import annotations
 
@@ -27,41 +27,45 @@ DIRECTIVES = [(block, name) for block, cls in BLOCKS.items() for name in directi
 
 
 def read(block: str, body: str) -> Any:
-    """What a file says that has these lines in a block."""
-    found = decode(FRAMES[block].format(body), "f")
-    assert found["notices"] == ()
+    """Decode a file that has ``body`` inside the given block, and return that block's configuration."""
+    decoded = decode(FRAMES[block].format(body), "f")
+    assert decoded["notices"] == ()
     match block:
         case "server":
-            return ServerConfig(**found)
+            return ServerConfig(**decoded)
         case "user_lockout":
-            return UserLockoutConfig(**found["user_lockouts"][0][1])
+            return UserLockoutConfig(**decoded["user_lockouts"][0][1])
         case "service_registration":
-            return found["registration"]
-    value = found[{"listener": "listeners", "audit": "audits", "apply": "applied"}.get(block, block)]
+            return decoded["registration"]
+    value = decoded[{"listener": "listeners", "audit": "audits", "apply": "applied"}.get(block, block)]
     return value[0] if isinstance(value, tuple) else value
 
 
 def example(block: str, name: str) -> str:
-    """Lines that set a directive to its example."""
+    """Return the lines that set a directive to its example value."""
     field, _ = directives(BLOCKS[block])[name]
     outer, dot, inner = name.rpartition(".")
     line = f"{inner} = {field.metadata['example'] or str(not field.default).lower()}"
     return f"{outer} {{\n{line}\n}}" if dot else line
 
 
-@pytest.mark.parametrize(("block", "name"), DIRECTIVES, ids=[":".join(each) for each in DIRECTIVES])
+@pytest.mark.parametrize(("block", "name"), DIRECTIVES, ids=[":".join(pair) for pair in DIRECTIVES])
 def test_the_example_of_a_directive_sets_its_field_and_no_other(block, name):
     field, _ = directives(BLOCKS[block])[name]
-    unset, found = read(block, ""), read(block, example(block, name))
-    changed = {each.name for each in fields(found) if getattr(found, each.name) != getattr(unset, each.name)}
+    unset, config = read(block, ""), read(block, example(block, name))
+    changed = {
+        candidate.name
+        for candidate in fields(config)
+        if getattr(config, candidate.name) != getattr(unset, candidate.name)
+    }
     assert changed == {field.name}
     if isinstance(field.default, str | int | float | tuple):
-        assert type(getattr(found, field.name)) is type(field.default)
+        assert type(getattr(config, field.name)) is type(field.default)
 
 
 @pytest.mark.parametrize("block", ["server", "listener"])
 def test_what_a_reload_changes_reaches_workers_unchanged(block):
-    """The server sends it as JSON."""
+    """The server sends reloaded settings to its workers as JSON."""
     names = [name for name, (field, _) in directives(BLOCKS[block]).items() if field.metadata["reloads"]]
     settings = reloaded_settings(read(block, "\n".join(example(block, name) for name in names)))
     assert len(settings) == len(names) > 0

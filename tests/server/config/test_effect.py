@@ -1,4 +1,4 @@
-"""No directive is read and then left out in silence."""
+"""No directive is parsed and then silently ignored."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ READERS = [
 )
 def test_each_directive_is_read_by_the_server_or_said_to_have_no_effect(config, reasons):
     text = "\n".join(file.read_text() for file in READERS)
-    unread = {each.name for each in fields(config) if not re.search(rf"[.\"]{each.name}\b", text)}
-    # They are read as idle_seconds and allows_server_credentials
+    unread = {field.name for field in fields(config) if not re.search(rf"[.\"]{field.name}\b", text)}
+    # These are read through idle_seconds and allows_server_credentials.
     assert unread - set(reasons) <= {"http_idle_timeout", "namespaces_with_server_credentials"}
-    assert set(reasons) <= {each.name for each in fields(config)}
+    assert set(reasons) <= {field.name for field in fields(config)}
 
 
 def test_directives_without_effect_are_logged_with_the_reason():
@@ -52,8 +52,8 @@ def test_directives_without_effect_are_logged_with_the_reason():
 
 def test_processes_that_would_make_no_traces_are_left_out_aloud():
     config = ServerConfig(sources=("f",), worker_processes=1, telemetry=TelemetryConfig(otlp_endpoint="http://a"))
-    told = "f: worker_processes has no effect: otlp_endpoint asks for traces, and other processes make none"
-    assert ("warn", told) in list(without_effect(config))
+    message = "f: worker_processes has no effect: otlp_endpoint asks for traces, and other processes make none"
+    assert ("warn", message) in list(without_effect(config))
 
 
 @pytest.mark.parametrize(("depth", "told"), [(500, False), (501, True), (1, False), (0, False), (-1, True)])
@@ -67,12 +67,12 @@ def test_a_json_depth_above_the_maximum_causes_a_warning(depth, told):
     ("address", "told"), [("10.0.0.5:8200", True), ("https://", True), ("https://a.b:8200", False)]
 )
 def test_an_api_addr_that_clients_cannot_use_causes_a_warning(address, told):
-    """Such a server has always started, so it still does."""
-    found = [text for level, text in without_effect(ServerConfig(api_addr=address)) if level == "warn"]
-    assert any("write https://HOST:PORT" in text for text in found) == told
+    """Such a server has always been able to start, so this is only a warning."""
+    warnings = [text for level, text in without_effect(ServerConfig(api_addr=address)) if level == "warn"]
+    assert any("write https://HOST:PORT" in text for text in warnings) == told
 
 
 def test_a_misspelt_operation_of_key_shares_causes_a_warning():
     config = ServerConfig(sources=("f",), enable_unauthenticated_access=("rekey", "generate_root"))
-    told = "f: enable_unauthenticated_access: 'generate_root' opens nothing: the names are rekey and generate-root"
-    assert [text for level, text in without_effect(config) if level == "warn"] == [told]
+    message = "f: enable_unauthenticated_access: 'generate_root' opens nothing: the names are rekey and generate-root"
+    assert [text for level, text in without_effect(config) if level == "warn"] == [message]

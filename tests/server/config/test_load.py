@@ -1,4 +1,4 @@
-"""Files, directories, merging, the environment, and the checks on the whole."""
+"""Loading of configuration files and directories, merging, environment overrides, and validation of the result."""
 
 from __future__ import annotations
 
@@ -39,6 +39,7 @@ def write(tmp_path):
 
 
 def problems(*paths: str, environ: dict[str, str] | None = None) -> str:
+    """Load and validate a configuration that must be invalid, and return the error message."""
     with pytest.raises(ConfigError) as error:
         check(load(paths, environ or {}))
     return str(error.value)
@@ -207,7 +208,7 @@ def test_the_environment_wins_and_bao_wins_over_vault(write):
 
 
 def test_empty_settings_are_the_defaults(write):
-    """Templates of configurations leave them behind."""
+    """Configuration templates often leave empty values behind."""
     text = 'storage "inmem" {}\nlog_level = ""\nlog_requests_level = ""\nlistener "tcp" {\n%s\n}'
     empty = 'tls_min_version = ""\ntls_max_version = ""\ntls_cipher_suites = ""\nhttp_read_timeout = "30s"'
     assert load([path := write(text % empty)], {}) == replace(load([write(text % "", "b.hcl")], {}), sources=(path,))
@@ -324,7 +325,7 @@ def test_directives_that_only_vault_needs_are_accepted(write):
 
 def test_an_audit_device_may_have_its_path_in_the_block(write):
     config = load([write(BASE + 'audit "file" "a" {\n path = "b"\n options = { file_path = "c" }\n}')], {})
-    assert [(each.type, each.path) for each in config.audits] == [("file", "b")]
+    assert [(audit.type, audit.path) for audit in config.audits] == [("file", "b")]
 
 
 def test_addresses_may_be_templates(write):
@@ -371,5 +372,5 @@ def test_old_versions_of_tls_are_replaced_with_a_warning(write):
     [(level, text)] = without_effect(config)
     assert level == "warn"
     assert "tls_min_version = tls10 acts as tls12" in text
-    refused = problems(write(f'storage "inmem" {{}}\n{listener}tls_max_version = "tls11"\n}}'))
-    assert "tls_max_version tls11 is insecure and not offered" in refused
+    message = problems(write(f'storage "inmem" {{}}\n{listener}tls_max_version = "tls11"\n}}'))
+    assert "tls_max_version tls11 is insecure and not offered" in message

@@ -1,4 +1,4 @@
-"""Templates of addresses: go-sockaddr 1.0.7 gave the same results on a machine with these interfaces."""
+"""Address templates. go-sockaddr 1.0.7 gave the same results on a machine with these interfaces."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def test_mistakes(text, message):
 
 
 def test_the_interfaces_of_this_machine_are_found():
-    (loopback,) = [place for place in _interfaces() if str(place.ip) == "127.0.0.1/8"]
+    (loopback,) = [interface for interface in _interfaces() if str(interface.ip) == "127.0.0.1/8"]
     assert {"up", "loopback"} <= loopback.flags
     assert not loopback.default
 

@@ -1,4 +1,4 @@
-"""Values as people write them."""
+"""Parsing of the usual spellings of configuration values."""
 
 from __future__ import annotations
 
@@ -64,5 +64,5 @@ from caveau.server.config import values
 )
 def test_values_as_people_write_them(kind, text, value):
     [item] = parse(f"name = {text}").items
-    found = getattr(values, kind).parse(item.value)
-    assert (found, type(found) is bool) == (value, type(value) is bool)
+    parsed = getattr(values, kind).parse(item.value)
+    assert (parsed, type(parsed) is bool) == (value, type(value) is bool)

@@ -1,4 +1,4 @@
-"""What a configuration lacks is found before a server starts."""
+"""``operator diagnose`` finds configuration problems before a server starts."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ from caveau.storage.sqlite import SqliteStore
 
 @pytest.fixture(scope="module")
 def tls(tmp_path_factory) -> Path:
-    folder = tmp_path_factory.mktemp("tls")
-    write_certificates(folder, "127.0.0.1:1", ())
-    (folder / KEY_FILE).chmod(0o600)
-    return folder
+    directory = tmp_path_factory.mktemp("tls")
+    write_certificates(directory, "127.0.0.1:1", ())
+    (directory / KEY_FILE).chmod(0o600)
+    return directory
 
 
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
-    """The disk of a machine that runs other tests too is slow at times, which diagnose would report."""
+    """Raise the slow-disk threshold, because a disk that is shared with other tests is sometimes slow."""
     monkeypatch.setattr(storage, "_SLOW_SECONDS", 60.0)
 
 
 @pytest.fixture
 def data(tmp_path) -> Path:
-    folder = tmp_path / "data"
-    folder.mkdir(mode=0o700)
-    return folder
+    directory = tmp_path / "data"
+    directory.mkdir(mode=0o700)
+    return directory
 
 
 @pytest.fixture
@@ -58,40 +58,41 @@ def diagnosed(tmp_path, tls, data):
     return diagnose
 
 
-def named(found: Check, name: str) -> list[Check]:
-    return [each for _, each in found.walk() if each.name == name]
+def named(report: Check, name: str) -> list[Check]:
+    """Return all checks with this name in the tree under ``report``."""
+    return [check for _, check in report.walk() if check.name == name]
 
 
 def test_a_server_that_lacks_nothing(diagnosed):
-    found = diagnosed(text="enable_unauthenticated_access = []")
-    assert [(each.name, each.message) for _, each in found.walk() if each.status in ("warn", "error")] == []
-    assert found.worst == "ok"
-    assert named(found, "Check Autounseal Encryption")[0].status == "skipped"
+    report = diagnosed(text="enable_unauthenticated_access = []")
+    assert [(check.name, check.message) for _, check in report.walk() if check.status in ("warn", "error")] == []
+    assert report.worst == "ok"
+    assert named(report, "Check Autounseal Encryption")[0].status == "skipped"
 
 
 def test_all_errors_of_the_configuration_are_reported(diagnosed):
-    found = diagnosed(text='cache_size = "x"\nlog_level = "loud"')
-    problems = [each.message for each in named(found, "Check Configuration Syntax")]
+    report = diagnosed(text='cache_size = "x"\nlog_level = "loud"')
+    problems = [check.message for check in named(report, "Check Configuration Syntax")]
     assert len(problems) == 2
-    assert found.worst == "error"
-    assert [each.name for each in found.children] == ["Check Operating System", "Parse Configuration"]
+    assert report.worst == "error"
+    assert [check.name for check in report.children] == ["Check Operating System", "Parse Configuration"]
 
 
 def test_settings_without_effect_are_warned_of(diagnosed):
-    found = diagnosed(text='telemetry {\n statsd_address = "127.0.0.1:8125"\n}')
-    (warned,) = named(found, "Check Directive")
-    assert "statsd_address" in warned.message
-    assert "metrics are not pushed" in warned.message
-    assert found.worst == "warn"
+    report = diagnosed(text='telemetry {\n statsd_address = "127.0.0.1:8125"\n}')
+    (warning,) = named(report, "Check Directive")
+    assert "statsd_address" in warning.message
+    assert "metrics are not pushed" in warning.message
+    assert report.worst == "warn"
 
 
 def test_an_address_that_is_taken(diagnosed):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
-        found = diagnosed(port=port)
-        (tried,) = named(found, "Create Listeners")
-        assert (tried.status, "another program listens there" in tried.message) == ("error", True)
-        assert tried.advice == "Is the server running? Then use -skip=listener."
+        report = diagnosed(port=port)
+        (attempt,) = named(report, "Create Listeners")
+        assert (attempt.status, "another program listens there" in attempt.message) == ("error", True)
+        assert attempt.advice == "Is the server running? Then use -skip=listener."
         skipped = diagnosed(port=port, skip=["listener"])
     assert skipped.worst == "ok"
     assert named(skipped, "Start Listeners")[0].status == "skipped"
@@ -100,8 +101,8 @@ def test_an_address_that_is_taken(diagnosed):
 def test_a_cluster_address_that_is_taken(diagnosed):
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = f'tls_disable = true\n cluster_address = "127.0.0.1:{other.getsockname()[1]}"'
-        (tried,) = named(diagnosed(kind="raft", listener=taken), "Create Cluster Listeners")
-    assert (tried.status, "another program listens there" in tried.message) == ("error", True)
+        (attempt,) = named(diagnosed(kind="raft", listener=taken), "Create Cluster Listeners")
+    assert (attempt.status, "another program listens there" in attempt.message) == ("error", True)
 
 
 @pytest.mark.parametrize(
@@ -116,7 +117,7 @@ def test_a_cluster_address_that_is_taken(diagnosed):
     ],
 )
 def test_other_errors_that_prevent_a_start_are_found(diagnosed, text, message):
-    errors = [each.message for _, each in diagnosed(text=text).walk() if each.status == "error"]
+    errors = [check.message for _, check in diagnosed(text=text).walk() if check.status == "error"]
     assert len(errors) == 1
     assert message in errors[0]
 
@@ -130,8 +131,8 @@ def test_directories_that_this_user_may_not_enter(diagnosed, data, monkeypatch):
         return real(path, **options)
 
     monkeypatch.setattr(Path, "stat", stat)
-    found = diagnosed(path=data / "closed", text=f'log_file = "{data}/a.log"')
-    errors = [each.message for _, each in found.walk() if each.status == "error"]
+    report = diagnosed(path=data / "closed", text=f'log_file = "{data}/a.log"')
+    errors = [check.message for _, check in report.walk() if check.status == "error"]
     denied = "Permission denied"
     assert errors == [f"{data}/closed: {denied}", f"log_file: {data}/a.log cannot be written: {denied}"]
 
@@ -144,28 +145,28 @@ def test_log_files_are_not_created(diagnosed, tmp_path):
 
 
 def test_the_plugin_directory(diagnosed, tmp_path):
-    found = diagnosed(text=f'plugin_directory = "{tmp_path}/none"')
-    (checked,) = named(found, "Check Plugins")
+    report = diagnosed(text=f'plugin_directory = "{tmp_path}/none"')
+    (checked,) = named(report, "Check Plugins")
     assert (checked.status, "No such file" in checked.message) == ("warn", True)
     assert diagnosed(text=f'plugin_directory = "{tmp_path}"').worst == "ok"
 
 
 def test_no_tls(diagnosed):
-    found = diagnosed(listener="tls_disable = true")
-    assert "TLS is disabled" in named(found, "Check Listener TLS")[0].message
-    assert found.worst == "warn"
+    report = diagnosed(listener="tls_disable = true")
+    assert "TLS is disabled" in named(report, "Check Listener TLS")[0].message
+    assert report.worst == "warn"
 
 
 def test_a_certificate_that_is_not_there(diagnosed):
-    found = diagnosed(listener='tls_cert_file = "/nope.pem"\n tls_key_file = "/nope.key"')
-    assert "/nope.pem cannot be read" in named(found, "Check Listener TLS")[0].message
-    assert named(found, "Create Listeners") == []  # it could not be
+    report = diagnosed(listener='tls_cert_file = "/nope.pem"\n tls_key_file = "/nope.key"')
+    assert "/nope.pem cannot be read" in named(report, "Check Listener TLS")[0].message
+    assert named(report, "Create Listeners") == []  # The listener could not be created without its certificate.
 
 
 def test_a_certificate_that_the_server_gets_itself(diagnosed, data):
     acme = 'tls_acme_domains = ["localhost"]\n tls_acme_ca_directory = "pki"'
-    found = diagnosed(listener=acme)
-    assert (found.worst, named(found, "Check Listener TLS")[0].message) == (
+    report = diagnosed(listener=acme)
+    assert (report.worst, named(report, "Check Listener TLS")[0].message) == (
         "ok",
         "The server gets a certificate when it runs.",
     )
@@ -177,41 +178,41 @@ def test_a_certificate_that_the_server_gets_itself(diagnosed, data):
                                  (20_000, "error", "has expired on")]
 )  # fmt: skip
 def test_how_long_a_certificate_is_good(tls, days, status, text):
-    found = Check("Check Listener TLS")
+    report = Check("Check Listener TLS")
     listener = ListenerConfig(tls_cert_file=str(tls / CERT_FILE), tls_key_file=str(tls / KEY_FILE))
-    certificates.check(found, listener, datetime.now(UTC) + timedelta(days=days))
-    first = named(found, "Check Validity")[0]
+    certificates.check(report, listener, datetime.now(UTC) + timedelta(days=days))
+    first = named(report, "Check Validity")[0]
     assert (first.status, text in first.message) == (status, True)
 
 
 def test_a_certificate_that_ends_soon(tls):
     listener = ListenerConfig(tls_cert_file=str(tls / CERT_FILE), tls_key_file=str(tls / KEY_FILE))
     end = certificates.x509.load_pem_x509_certificate((tls / CERT_FILE).read_bytes()).not_valid_after_utc
-    found = Check("Check Listener TLS")
-    certificates.check(found, listener, end - timedelta(days=5, hours=1))
-    first = named(found, "Check Validity")[0]
+    report = Check("Check Listener TLS")
+    certificates.check(report, listener, end - timedelta(days=5, hours=1))
+    first = named(report, "Check Validity")[0]
     assert (first.status, "expires in 5 days" in first.message) == ("warn", True)
 
 
 def test_a_key_that_others_can_read(diagnosed, tls):
     (tls / KEY_FILE).chmod(0o644)
     try:
-        (found,) = named(diagnosed(), "Check Key Permissions")
+        (report,) = named(diagnosed(), "Check Key Permissions")
     finally:
         (tls / KEY_FILE).chmod(0o600)
-    assert found.status == "warn"
-    assert found.advice == f"Run: chmod 600 {tls / KEY_FILE}"
+    assert report.status == "warn"
+    assert report.advice == f"Run: chmod 600 {tls / KEY_FILE}"
 
 
 def test_a_directory_that_others_can_read(diagnosed, data):
     data.chmod(0o755)
-    (found,) = named(diagnosed(), "Check Storage Directory")
-    assert (found.status, found.message) == ("warn", "too many permissions: perms are drwxr-xr-x")
+    (report,) = named(diagnosed(), "Check Storage Directory")
+    assert (report.status, report.message) == ("warn", "too many permissions: perms are drwxr-xr-x")
 
 
 def test_nothing_is_created_where_nothing_is(diagnosed, data):
-    found = diagnosed()
-    assert "There is no store yet" in named(found, "Check Storage Access")[0].message
+    report = diagnosed()
+    assert "There is no store yet" in named(report, "Check Storage Access")[0].message
     assert list(data.iterdir()) == []
     data.rmdir()
     assert named(diagnosed(), "Check Storage Directory")[0].status == "warn"
@@ -219,22 +220,22 @@ def test_nothing_is_created_where_nothing_is(diagnosed, data):
 
 
 def test_nothing_is_created_in_a_directory_whose_name_has_a_dot(diagnosed, data):
-    folder = data / "v1.0"
-    folder.mkdir(mode=0o700)
-    found = diagnosed(path=folder)
-    assert "There is no store yet" in named(found, "Check Storage Access")[0].message
-    assert list(folder.iterdir()) == []
+    directory = data / "v1.0"
+    directory.mkdir(mode=0o700)
+    report = diagnosed(path=directory)
+    assert "There is no store yet" in named(report, "Check Storage Access")[0].message
+    assert list(directory.iterdir()) == []
 
 
 def test_the_directory_around_a_file_is_not_judged(diagnosed, data):
-    data.chmod(0o755)  # such as /var/lib, which other programs need
+    data.chmod(0o755)  # Like /var/lib, which other applications need to access.
     file = data / "vault.db"
     assert diagnosed(path=file).worst == "ok"
     asyncio.run(_made(file))
     assert diagnosed(path=file).worst == "ok"
     file.chmod(0o644)
-    (found,) = named(diagnosed(path=file), "Check Storage Directory")
-    assert (found.status, found.advice) == ("warn", f"Run: chmod 600 {file}")
+    (report,) = named(diagnosed(path=file), "Check Storage Directory")
+    assert (report.status, report.advice) == ("warn", f"Run: chmod 600 {file}")
 
 
 def test_a_store_is_written_and_left_as_it_was(diagnosed, data):
@@ -247,8 +248,8 @@ def test_a_store_is_written_and_left_as_it_was(diagnosed, data):
             await store.close()
 
     assert asyncio.run(contents()) == []
-    (found,) = named(diagnosed(), "Check Storage Access")
-    assert (found.status, found.message.startswith("A commit took ")) == ("ok", True)
+    (report,) = named(diagnosed(), "Check Storage Access")
+    assert (report.status, report.message.startswith("A commit took ")) == ("ok", True)
     assert asyncio.run(contents()) == []
 
 
@@ -261,9 +262,9 @@ def test_a_store_in_use(diagnosed, data):
         finally:
             await store.close()
 
-    (found,) = named(asyncio.run(while_in_use()), "Check Storage Access")
-    assert found.status == "error"
-    assert found.advice == "The server is running: stop it, or use -skip=storage."
+    (report,) = named(asyncio.run(while_in_use()), "Check Storage Access")
+    assert report.status == "error"
+    assert report.advice == "The server is running: stop it, or use -skip=storage."
     assert named(diagnosed(skip=["storage"]), "Check Storage")[0].status == "skipped"
 
 
@@ -271,22 +272,23 @@ def test_limits_of_the_system(diagnosed, monkeypatch):
     usage = namedtuple("usage", "total used free")
     monkeypatch.setattr(resource, "getrlimit", lambda _: (256, 256))
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage(100 << 30, 99 << 30, 1 << 30))
-    found = diagnosed()
-    assert named(found, "Check Open File Limits")[0].message == "Open file limits are set to 256."
-    assert named(found, "Check Disk Usage")[0].message == "/ has 1024 MB left, 1% of the disk."
-    assert {each.status for each in named(found, "Check Disk Usage")} == {"warn"}
+    report = diagnosed()
+    assert named(report, "Check Open File Limits")[0].message == "Open file limits are set to 256."
+    assert named(report, "Check Disk Usage")[0].message == "/ has 1024 MB left, 1% of the disk."
+    assert {check.status for check in named(report, "Check Disk Usage")} == {"warn"}
 
 
 def test_a_store_of_another_user_is_not_opened(diagnosed, data, monkeypatch):
     asyncio.run(_made(data))
     before = sorted(data.iterdir())
     monkeypatch.setattr(os, "geteuid", lambda: 4242)
-    (found,) = named(diagnosed(), "Check Storage Access")
-    assert (found.status, found.advice) == ("warn", "Run this command as the same user as the server.")
+    (report,) = named(diagnosed(), "Check Storage Access")
+    assert (report.status, report.advice) == ("warn", "Run this command as the same user as the server.")
     assert sorted(data.iterdir()) == before
 
 
 async def _made(data: Path) -> None:
+    """Create an empty SQLite store at ``data``."""
     store = SqliteStore(data)
     await store.open()
     await store.close()
@@ -304,8 +306,8 @@ def test_files_that_describe_the_server(diagnosed, tmp_path):
 
 def test_missing_packages_for_traces_are_reported_like_other_errors(diagnosed, monkeypatch):
     monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.http.trace_exporter", None)
-    found = diagnosed(text='telemetry {\n otlp_endpoint = "http://127.0.0.1:1"\n}')
-    (traces,) = named(found, "Check Traces")
+    report = diagnosed(text='telemetry {\n otlp_endpoint = "http://127.0.0.1:1"\n}')
+    (traces,) = named(report, "Check Traces")
     assert traces.status == "error"
     assert "pip install 'caveau[otel]'" in traces.message
-    assert named(found, "Start Listeners")
+    assert named(report, "Start Listeners")

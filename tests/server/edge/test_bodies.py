@@ -1,4 +1,4 @@
-"""Large bodies: who may send them, and how many at the same time."""
+"""Large request bodies: which callers may send them, and how many can be received concurrently."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def chunked(body: bytes) -> bytes:
 async def test_without_a_valid_token_a_large_body_is_refused_before_it_arrives(server, token):
     async with serving(server) as http:
         for lines in ((), ("expect: 100-continue",)):
-            answer = await http.send(head("kv-v2/data/a", token, f"content-length: {len(LARGE)}", *lines))
-            assert (answer.status, "permission denied" in answer.errors[0]) == (403, True)
+            response = await http.send(head("kv-v2/data/a", token, f"content-length: {len(LARGE)}", *lines))
+            assert (response.status, "permission denied" in response.errors[0]) == (403, True)
             await http.close()
 
 
@@ -66,12 +66,12 @@ path "team/kv-v2/data/*" { capabilities = ["create", "update"] }
         ("POST", "kv-v2/data/own/a", True),
         ("POST", "kv-v2/data/own/denied", False),
         ("POST", "kv-v2/data/other", False),
-        ("POST", "kv-v2/data/some", True),  # the body decides
-        ("POST", "kv-v2/data/approved", True),  # others decide, who have to see it
-        ("POST", "sys/audit/a", False),  # it needs sudo
-        ("POST", "cubbyhole/a", True),  # the policy "default" permits it
+        ("POST", "kv-v2/data/some", True),  # The decision depends on the body.
+        ("POST", "kv-v2/data/approved", True),  # The approvers have to see the body.
+        ("POST", "sys/audit/a", False),  # This path requires sudo.
+        ("POST", "cubbyhole/a", True),  # The "default" policy permits it.
         ("POST", "sys/capabilities-self", True),
-        ("POST", "auth/userpass/login/a", True),  # it needs no token
+        ("POST", "auth/userpass/login/a", True),  # Logins need no token.
         ("POST", "nothing/here", False),
         ("POST", "team/kv-v2/data/a", True),
         ("POST", "team/sys/policies/acl/a", False),
@@ -86,8 +86,8 @@ async def test_a_large_body_is_only_wanted_where_the_token_may_write(server, met
     async with serving(server) as http:
         for length in ("content-length: 100000", "transfer-encoding: chunked"):
             request = head(path, token, length, "expect: 100-continue").replace(b"POST", method.encode())
-            answer = await http.send(request)
-            assert answer.status == (100 if invited else 403), answer.body
+            response = await http.send(request)
+            assert response.status == (100 if invited else 403), response.body
             await http.close()
 
 
@@ -104,11 +104,11 @@ async def test_clients_that_send_the_whole_body_first_get_the_refusal_and_can_go
     async with serving(server) as http:
         for _ in range(2):
             assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE, token="wrong")).status == 403
-            answer = await http.send(head("kv-v2/data/a", "wrong", "transfer-encoding: chunked") + chunked(LARGE))
-            assert answer.status == 403
+            response = await http.send(head("kv-v2/data/a", "wrong", "transfer-encoding: chunked") + chunked(LARGE))
+            assert response.status == 403
         assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
-        answer = await http.send(head("kv-v2/data/a", server.root, "transfer-encoding: chunked") + chunked(LARGE))
-        assert answer.status == 200
+        response = await http.send(head("kv-v2/data/a", server.root, "transfer-encoding: chunked") + chunked(LARGE))
+        assert response.status == 200
 
 
 async def test_refused_bodies_are_in_the_audit_log(server, tmp_path):
@@ -129,8 +129,8 @@ async def test_refused_bodies_are_in_the_audit_log(server, tmp_path):
 async def test_a_wrapping_token_does_not_raise_the_limit_of_callers_without_a_token(server, path):
     token = (await server.call("read", "sys/internal/ui/mounts", token="", wrap_ttl=60)).wrap_info.token
     async with serving(server) as http:
-        answer = await http.send(head(path, token, f"content-length: {len(LARGE)}", "expect: 100-continue"))
-        assert answer.status == 413
+        response = await http.send(head(path, token, f"content-length: {len(LARGE)}", "expect: 100-continue"))
+        assert response.status == 413
 
 
 async def test_a_login_has_a_smaller_limit(server):
@@ -142,14 +142,14 @@ async def test_a_login_has_a_smaller_limit(server):
             head(path, "", "content-length: 100001"),
             head(path, "", "transfer-encoding: chunked") + chunked(LARGE),
         ):
-            answer = await http.send(request)
-            assert answer.status == 413
-            assert "max_unauthenticated_request_size is 100000 bytes" in answer.errors[0]
+            response = await http.send(request)
+            assert response.status == 413
+            assert "max_unauthenticated_request_size is 100000 bytes" in response.errors[0]
 
 
 @contextlib.asynccontextmanager
 async def sending(http: Client, request: bytes) -> AsyncIterator[Client]:
-    """Another client, which has sent the start of a request."""
+    """Yield a second client that has already sent ``request``, which may be incomplete."""
     client = Client(http.server, http.listener)
     host, port = http.listener.address.rsplit(":", 1)
     client._reader, client._writer = await asyncio.open_connection(host, int(port))
@@ -161,7 +161,9 @@ async def sending(http: Client, request: bytes) -> AsyncIterator[Client]:
 
 @contextlib.asynccontextmanager
 async def arriving(http: Client, path: str = "kv-v2/data/b", body: bytes = LARGE) -> AsyncIterator[Client]:
-    """A client that has sent the first part of a body, for which there is memory. ``send(REST)`` sends the others."""
+    """Yield a client that has sent the first third of a body and holds memory for it. ``send(REST)`` completes the
+    body.
+    """
     budget = http.server.core.bodies.of(len(body), authenticated=True)
     start = head(path, http.server.root, f"content-length: {len(body)}") + body[: len(body) // 3]
     async with sending(http, start) as client:
@@ -188,7 +190,7 @@ async def small_budget() -> AsyncIterator[Server]:
 @pytest.mark.parametrize("who", ["may write", "may not write", "has no token"])
 @pytest.mark.parametrize("sent", [0, 100_000])
 async def test_clients_that_announce_bodies_and_do_not_send_them_delay_nobody(small_budget, who, sent):
-    """Others waited for half a minute, and were then refused."""
+    """Regression test: other clients used to wait for half a minute and were then rejected."""
     server = small_budget
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/ann", {"password": "secret"})
@@ -204,9 +206,9 @@ async def test_clients_that_announce_bodies_and_do_not_send_them_delay_nobody(sm
         http = await clients.enter_async_context(serving(server, x_forwarded_for_authorized_addrs=PROXY))
         for _ in range(20):
             await clients.enter_async_context(sending(http, request))
-        for other, body, by in 3 * others:
-            answer = await http.ask("POST", f"/v1/{other}", body, by, x_forwarded_for="192.0.2.2")
-            assert answer.status == 200, answer.body
+        for other, body, other_token in 3 * others:
+            response = await http.ask("POST", f"/v1/{other}", body, other_token, x_forwarded_for="192.0.2.2")
+            assert response.status == 200, response.body
 
 
 async def test_large_bodies_of_a_client_wait_for_each_other_and_small_requests_do_not(small_budget):
@@ -229,9 +231,9 @@ async def test_a_slow_client_can_go_on_although_others_need_memory(small_budget)
 async def test_who_waits_for_too_long_is_told_to_try_again_later(small_budget, monkeypatch):
     monkeypatch.setattr(body_budget, "_PATIENCE", 0)
     async with serving(small_budget) as http, arriving(http) as first:
-        answer = await http.ask("POST", "/v1/cubbyhole/a", LARGE, await small_budget.token(["default"]))
-        assert (answer.status, answer.headers["retry-after"]) == (503, "5")
-        assert "max_total_request_size" in answer.errors[0]
+        response = await http.ask("POST", "/v1/cubbyhole/a", LARGE, await small_budget.token(["default"]))
+        assert (response.status, response.headers["retry-after"]) == (503, "5")
+        assert "max_total_request_size" in response.errors[0]
         assert (await first.send(REST)).status == 200
         assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
 
@@ -240,9 +242,9 @@ async def test_who_sends_no_more_is_told_if_others_need_the_memory(small_budget,
     monkeypatch.setattr(body_budget, "_SILENCE", 0)
     async with serving(small_budget) as http, arriving(http) as slow:
         assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
-        answer = await slow.send(b"")
-        assert answer.status == 503
-        assert "arrived slowly" in answer.errors[0]
+        response = await slow.send(b"")
+        assert response.status == 503
+        assert "arrived slowly" in response.errors[0]
 
 
 async def test_memory_is_given_back_however_a_request_ends(small_budget):
@@ -265,26 +267,26 @@ async def test_who_waits_for_memory_is_not_late(small_budget):
         share = await budget.share("another", 3 * MB, lambda error: None)
         await share.hold(3 * MB)
         await share.complete()
-        answer = asyncio.create_task(http.ask("POST", "/v1/kv-v2/data/a", LARGE))
-        assert not (await asyncio.wait({answer}, timeout=3))[0]
+        pending = asyncio.create_task(http.ask("POST", "/v1/kv-v2/data/a", LARGE))
+        assert not (await asyncio.wait({pending}, timeout=3))[0]
         share.end()
-        assert (await answer).status == 200
+        assert (await pending).status == 200
 
 
 @pytest.fixture
 def steps(monkeypatch):
-    """The processor time of each step of the event loop, in seconds."""
-    took: list[float] = []
+    """Record the CPU time of each event loop step, in seconds."""
+    durations: list[float] = []
     run = asyncio.Handle._run
 
     def timed(handle: asyncio.Handle) -> None:
-        began = time.thread_time()
+        start = time.thread_time()
         run(handle)
-        took.append(time.thread_time() - began)
+        durations.append(time.thread_time() - start)
 
     monkeypatch.setattr(asyncio.Handle, "_run", timed)
     with no_garbage_collection():
-        yield took
+        yield durations
 
 
 ESCAPES = b'"%b"' % (rb"\u0041" * 170_000)
@@ -295,7 +297,7 @@ STRINGS = b"[%b]" % b",".join([b'"abcdefghijklmnopq"'] * 9990)
 @pytest.mark.parametrize("audited", [False, True])
 @pytest.mark.parametrize(("value", "count"), [(ESCAPES, 30), (STRINGS, 85)], ids=["escapes", "strings"])
 async def test_no_step_of_a_large_request_takes_long(server, tmp_path, steps, value, count, audited):
-    """Each took half a second when such a body was parsed at once, and then hashed for the audit log."""
+    """Regression test: parsing such a body in one step took half a second, and so did hashing it for the audit log."""
     if audited:
         options = {"file_path": str(tmp_path / "audit.log")}
         await server.call("update", "sys/audit/file", {"type": "file", "options": options})

@@ -1,4 +1,4 @@
-"""What HTTP makes of a request and of its answer, over a real connection."""
+"""The translation of requests and responses to and from HTTP, tested over a real connection."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ PATCH = "application/merge-patch+json"
 
 async def test_every_answer_has_the_common_headers(http):
     for path in ("/v1/sys/health", "/v1/none", "/v1/kv-v1/none", "/v1/%00"):
-        answer = await http.ask("GET", path)
-        assert answer.headers["content-type"] == JSON
-        assert answer.headers["cache-control"] == "no-store"
-        assert answer.headers["strict-transport-security"] == "max-age=31536000; includeSubDomains"
-        assert answer.body.endswith(b"\n")
+        response = await http.ask("GET", path)
+        assert response.headers["content-type"] == JSON
+        assert response.headers["cache-control"] == "no-store"
+        assert response.headers["strict-transport-security"] == "max-age=31536000; includeSubDomains"
+        assert response.body.endswith(b"\n")
 
 
 async def test_verbs(http):
@@ -40,8 +40,8 @@ async def test_verbs(http):
     assert (await http.ask("GET", "/v1/kv-v1?list=true")).json["data"]["keys"] == ["a"]
     assert (await http.ask("DELETE", "/v1/kv-v1/a")).status == 204
     for verb in ("FOO", "TRACE", "LINK"):
-        answer = await http.ask(verb, "/v1/kv-v1/a")
-        assert (answer.status, answer.errors) == (405, [])
+        response = await http.ask(verb, "/v1/kv-v1/a")
+        assert (response.status, response.errors) == (405, [])
 
 
 @pytest.mark.parametrize("path", ["/v1/sys/health", "/", "/v1/none"])
@@ -55,7 +55,7 @@ async def test_the_answer_to_head_is_that_to_get_without_its_body(http, path):
     ("target", "status"), [("/", 307), ("*", 200), ("/v1/sys/health", 405), ("/v1/kv-v1/a", 405), ("/nowhere", 404)]
 )
 async def test_options_that_no_browser_asks(http, target, status):
-    """HAProxy's plain health check is OPTIONS /, and wants 2xx or 3xx."""
+    """HAProxy's default health check is ``OPTIONS /``, and expects a 2xx or 3xx status."""
     assert (await http.ask("OPTIONS", target, token="")).status == status
 
 
@@ -69,12 +69,12 @@ async def test_options_that_no_browser_asks(http, target, status):
     ],
 )
 async def test_a_405_lists_the_allowed_methods(http, verb, path, allowed):
-    answer = await http.ask(verb, path)
-    assert (answer.status, answer.headers["allow"]) == (405, allowed)
+    response = await http.ask(verb, path)
+    assert (response.status, response.headers["allow"]) == (405, allowed)
 
 
 async def test_requests_on_one_connection_do_not_disturb_each_other(http):
-    """Bodies that mean nothing are read all the same, and LIST is a verb behind any of them."""
+    """Bodies that are ignored are still consumed, so a following LIST request is parsed correctly."""
     for verb in ("POST", "GET", "DELETE", "LIST"):
         await http.ask(verb, "/v1/kv-v1/a", b'{"x": 1}')
         assert (await http.ask("LIST", "/v1/kv-v1/none")).status == 404
@@ -92,10 +92,10 @@ async def test_a_body_without_meaning_is_still_bounded(server):
 )
 async def test_size_of_bodies(server, size, body, status):
     async with serving(server, max_request_size=size) as http:
-        answer = await http.ask("POST", "/v1/kv-v1/a", b'{"x": "' + b"x" * (body - 9) + b'"}')
-        assert answer.status == status
+        response = await http.ask("POST", "/v1/kv-v1/a", b'{"x": "' + b"x" * (body - 9) + b'"}')
+        assert response.status == status
         if status == 413:
-            assert answer.errors[0].startswith("http: request body too large: max_request_size is 20 bytes")
+            assert response.errors[0].startswith("http: request body too large: max_request_size is 20 bytes")
 
 
 @pytest.mark.parametrize(
@@ -103,15 +103,15 @@ async def test_size_of_bodies(server, size, body, status):
     [b"{", b"[1]", b'"x"', b"1", b'{"a": NaN}', b'{"a": 1} {"b": 2}', b'{"a": "\\ud800"}', b"\xff", b'{"a": 1,}'],
 )
 async def test_bodies_other_than_json_objects_are_refused(http, body):
-    answer = await http.ask("POST", "/v1/kv-v1/a", body)
-    assert answer.status == 400
-    assert answer.errors[0].startswith("failed to decode JSON input: ")
+    response = await http.ask("POST", "/v1/kv-v1/a", body)
+    assert response.status == 400
+    assert response.errors[0].startswith("failed to decode JSON input: ")
 
 
 async def test_empty_bodies_and_null_are_no_fields(http):
     for body in (b"", b"  ", b"null"):
-        answer = await http.ask("POST", "/v1/auth/token/create", body)
-        assert answer.status == 200
+        response = await http.ask("POST", "/v1/auth/token/create", body)
+        assert response.status == 200
 
 
 async def test_a_body_can_begin_with_a_byte_order_mark(http):
@@ -124,10 +124,10 @@ async def test_forms(http):
     assert (await http.ask("GET", "/v1/kv-v1/f")).json["data"] == {"a": "1,2", "b": "x y!"}
     assert (await http.ask("POST", "/v1/kv-v1/f", b'{"a": 1}', content_type=FORM)).status == 204
     for wrong in (b"a=1;b=2", b"a=%zz", b"a=%ff"):
-        answer = await http.ask("POST", "/v1/kv-v1/f", wrong, content_type=FORM)
-        assert (answer.status, answer.errors) == (400, ["error parsing form data"])
-    answer = await http.ask("POST", "/v1/kv-v1/f", b"a=" + b"%41" * 400_000, content_type=FORM)
-    assert (answer.status, answer.errors) == (400, ["a form can have 1048576 bytes; send more data as JSON"])
+        response = await http.ask("POST", "/v1/kv-v1/f", wrong, content_type=FORM)
+        assert (response.status, response.errors) == (400, ["error parsing form data"])
+    response = await http.ask("POST", "/v1/kv-v1/f", b"a=" + b"%41" * 400_000, content_type=FORM)
+    assert (response.status, response.errors) == (400, ["a form can have 1048576 bytes; send more data as JSON"])
 
 
 async def test_patches_say_so(http):
@@ -140,15 +140,17 @@ async def test_patches_say_so(http):
 
 
 async def test_ocsp_requests_keep_their_slashes(http):
-    """They are in base64. Vault redirects to a path where some are missing."""
+    """OCSP requests are base64 and can contain ``//``. Vault redirects them to a path that lacks some of the
+    slashes.
+    """
     await http.ask("POST", "/v1/sys/mounts/pki", {"type": "pki"})
     await http.ask("POST", "/v1/pki/root/generate/internal", {"common_name": "Example Root", "key_type": "ec"})
-    asked = ocsp.OCSPRequestBuilder().add_certificate_by_hash(bytes(20), b"\xff" * 20, 5, SHA1()).build()
-    text = base64.b64encode(asked.public_bytes(Encoding.DER)).decode()
+    ocsp_request = ocsp.OCSPRequestBuilder().add_certificate_by_hash(bytes(20), b"\xff" * 20, 5, SHA1()).build()
+    text = base64.b64encode(ocsp_request.public_bytes(Encoding.DER)).decode()
     assert "//" in text
     for path in (f"ocsp/{text}", f"ocsp//{text}"):
-        answer = await http.ask("GET", f"/v1/pki/{path}")
-        assert ocsp.load_der_ocsp_response(answer.body).issuer_key_hash == b"\xff" * 20
+        response = await http.ask("GET", f"/v1/pki/{path}")
+        assert ocsp.load_der_ocsp_response(response.body).issuer_key_hash == b"\xff" * 20
 
 
 @pytest.mark.parametrize(
@@ -163,10 +165,10 @@ async def test_ocsp_requests_keep_their_slashes(http):
     ],
 )
 async def test_unclean_paths_are_redirected_within_the_server(http, path, location):
-    answer = await http.ask("GET", path)
-    assert (answer.status, answer.headers["location"]) == (307, location)
-    assert answer.headers["content-type"].startswith("text/html")
-    assert b"<x>" not in answer.body
+    response = await http.ask("GET", path)
+    assert (response.status, response.headers["location"]) == (307, location)
+    assert response.headers["content-type"].startswith("text/html")
+    assert b"<x>" not in response.body
     assert (await http.ask("POST", path, {})).body == b""
 
 
@@ -227,9 +229,9 @@ async def test_where_the_token_is(http, server):
     ],
 )
 async def test_headers_that_make_no_sense_are_refused(http, headers, error):
-    answer = await http.ask("GET", "/v1/sys/mounts", **headers)
-    assert answer.status == 400
-    assert answer.errors[0].startswith(error)
+    response = await http.ask("GET", "/v1/sys/mounts", **headers)
+    assert response.status == 400
+    assert response.errors[0].startswith(error)
 
 
 async def test_headers_that_make_sense(http):
@@ -242,33 +244,33 @@ async def test_headers_that_make_sense(http):
 @pytest.mark.parametrize("header", ["team", "team/", "/team/", " team "])
 async def test_a_namespace_may_be_named_with_slashes_and_is_named_in_the_answer(http, header):
     assert (await http.ask("POST", "/v1/sys/namespaces/team")).status == 200
-    answer = await http.ask("GET", "/v1/sys/mounts", x_vault_namespace=header)
-    assert (answer.status, answer.headers["x-vault-namespace"]) == (200, header.strip())
-    assert answer.json["data"]["sys/"]["type"] == "ns_system"
-    answer = await http.ask("GET", "/v1/team/sys/mounts")
-    assert answer.status == 200
-    assert "x-vault-namespace" not in answer.headers
+    response = await http.ask("GET", "/v1/sys/mounts", x_vault_namespace=header)
+    assert (response.status, response.headers["x-vault-namespace"]) == (200, header.strip())
+    assert response.json["data"]["sys/"]["type"] == "ns_system"
+    response = await http.ask("GET", "/v1/team/sys/mounts")
+    assert response.status == 200
+    assert "x-vault-namespace" not in response.headers
 
 
 async def test_other_operations_on_public_paths_get_a_405(http):
     for verb in ("DELETE", "LIST", "PATCH", "POST"):
-        answer = await http.ask(verb, "/v1/sys/health", token="", content_type=PATCH)
-        assert (answer.status, answer.errors) == (405, [])
-    answer = await http.ask("GET", "/v1/sys/decode-token", token="")
-    assert (answer.status, answer.errors) == (405, ["unsupported operation"])
+        response = await http.ask(verb, "/v1/sys/health", token="", content_type=PATCH)
+        assert (response.status, response.errors) == (405, [])
+    response = await http.ask("GET", "/v1/sys/decode-token", token="")
+    assert (response.status, response.errors) == (405, ["unsupported operation"])
 
 
 async def test_nothing_is_written_to_a_folder(http):
     for path in ("/v1/kv-v1/a/", "/v1/none/", "/v1/sys/mounts/x/"):
         for token in (None, ""):
-            answer = await http.ask("POST", path, {"type": "kv"}, token=token)
-            assert (answer.status, answer.errors) == (400, ["cannot write to a path ending in '/'"])
+            response = await http.ask("POST", path, {"type": "kv"}, token=token)
+            assert (response.status, response.errors) == (400, ["cannot write to a path ending in '/'"])
 
 
 async def test_unknown_parameters_cause_a_warning(http):
     for path, body in (("sys/tools/hash", {"input": "YQ=="}), ("auth/token/roles/web", {"role_name": "web"})):
-        answer = await http.ask("POST", f"/v1/{path}", body | {"b": 1, "a": 2})
-        assert (answer.status, answer.json["warnings"]) == (
+        response = await http.ask("POST", f"/v1/{path}", body | {"b": 1, "a": 2})
+        assert (response.status, response.json["warnings"]) == (
             200,
             ["Endpoint ignored these unrecognized parameters: [a b]"],
         )
@@ -277,9 +279,9 @@ async def test_unknown_parameters_cause_a_warning(http):
 
 
 async def test_help(http, server):
-    answer = await http.ask("GET", "/v1/sys/mounts?help=1")
-    assert "List the mounted secrets engines." in answer.json["help"]
-    assert list(answer.json["openapi"]["paths"]) == ["/mounts"]
+    response = await http.ask("GET", "/v1/sys/mounts?help=1")
+    assert "List the mounted secrets engines." in response.json["help"]
+    assert list(response.json["openapi"]["paths"]) == ["/mounts"]
     assert (await http.ask("POST", "/v1/sys/mounts/x?help=1", {})).json["help"]
     assert "sys/" in (await http.ask("GET", "/v1/sys/mounts?help=")).json
     assert (await http.ask("GET", "/v1/sys/none?help=1")).status == 404
@@ -300,13 +302,13 @@ async def test_a_sealed_server_says_so_and_reads_no_body(server):
     await server.seal()
     async with serving(server) as http:
         for verb, path in (("GET", "/v1/kv-v1/a"), ("POST", "/v1/sys/mounts/x"), ("GET", "/v1/sys/health?help=1")):
-            answer = await http.ask(verb, path, b"bad")
-            assert (answer.status, answer.errors) == (503, ["Vault is sealed"])
+            response = await http.ask(verb, path, b"bad")
+            assert (response.status, response.errors) == (503, ["Vault is sealed"])
         assert (await http.ask("GET", "/v1/sys/seal-status", token="")).json["sealed"] is True
         assert (await http.ask("GET", "/v1/sys/leader", token="")).json["ha_enabled"] is False
         assert (await http.ask("LIST", "/v1/sys/init", token="")).status == 405
-        answer = await http.ask("PUT", "/v1/sys/unseal", {"key": server.keys[0]}, token="")
-        assert answer.json["sealed"] is False
+        response = await http.ask("PUT", "/v1/sys/unseal", {"key": server.keys[0]}, token="")
+        assert response.json["sealed"] is False
 
 
 async def test_listeners_can_close_what_key_shares_authorise(server):
@@ -324,8 +326,8 @@ async def test_requests_for_the_values_of_a_snapshot_are_refused(server):
     async with serving(server) as http:
         assert (await http.ask("POST", "/v1/kv-v1/a", {"a": 1})).status == 204
         for verb, name in (("GET", "read_snapshot_id"), ("POST", "recover_snapshot_id")):
-            answer = await http.ask(verb, f"/v1/kv-v1/a?{name}=x", {"a": 2} if verb == "POST" else None)
-            assert (answer.status, "snapshot" in answer.errors[0]) == (400, True)
+            response = await http.ask(verb, f"/v1/kv-v1/a?{name}=x", {"a": 2} if verb == "POST" else None)
+            assert (response.status, "snapshot" in response.errors[0]) == (400, True)
         assert (await http.ask("GET", "/v1/kv-v1/a?read_snapshot_id=")).json["data"] == {"a": 1}
 
 
@@ -334,12 +336,12 @@ async def test_listeners_can_limit_tokens_and_json(server):
         for header in ("x-vault-token", "authorization"):
             scheme = "Bearer " if header == "authorization" else ""
             for token, status in ((server.root, 200), (server.root + "a", 400)):
-                answer = await http.ask("GET", "/v1/auth/token/lookup-self", token="", **{header: scheme + token})
-                assert answer.status == status
-        assert "max_token_header_size" in answer.errors[0]
+                response = await http.ask("GET", "/v1/auth/token/lookup-self", token="", **{header: scheme + token})
+                assert response.status == status
+        assert "max_token_header_size" in response.errors[0]
         assert (await http.ask("POST", "/v1/kv-v1/a", {"a": 1})).status == 204
-        answer = await http.ask("POST", "/v1/kv-v1/a", {"a": 1, "b": 2})
-        assert (answer.status, "max_json_token is 5" in answer.errors[0]) == (400, True)
+        response = await http.ask("POST", "/v1/kv-v1/a", {"a": 1, "b": 2})
+        assert (response.status, "max_json_token is 5" in response.errors[0]) == (400, True)
     async with serving(server, max_token_header_size=-1) as http:  # no limit, as in Vault
         assert (await http.ask("GET", "/v1/auth/token/lookup-self")).status == 200
 
@@ -355,8 +357,8 @@ async def test_listeners_can_close_the_status_of_replication(server):
 async def test_listeners_can_keep_the_version_and_the_name_of_the_cluster_to_themselves(server):
     async with serving(server, redact_version=True, redact_cluster_name=True) as http:
         for path in ("/v1/sys/health", "/v1/sys/seal-status"):
-            told = (await http.ask("GET", path, token="")).json
-            assert told["version"] == told["caveau_version"] == told["cluster_name"] == ""
+            status = (await http.ask("GET", path, token="")).json
+            assert status["version"] == status["caveau_version"] == status["cluster_name"] == ""
     async with serving(server) as http:
         assert (await http.ask("GET", "/v1/sys/health", token="")).json["version"]
 
@@ -364,8 +366,8 @@ async def test_listeners_can_keep_the_version_and_the_name_of_the_cluster_to_the
 async def test_configured_headers(server):
     headers = {"default": {"X-A": "1", "X-B": "1"}, "4xx": {"X-B": "2"}, "404": {"X-C": "3"}}
     async with serving(server, custom_response_headers=headers) as http:
-        found = (await http.ask("GET", "/v1/none")).headers
-        assert (found["x-a"], found["x-b"], found["x-c"]) == ("1", "2", "3")
+        response_headers = (await http.ask("GET", "/v1/none")).headers
+        assert (response_headers["x-a"], response_headers["x-b"], response_headers["x-c"]) == ("1", "2", "3")
         assert "x-c" not in (await http.ask("GET", "/v1/sys/health")).headers
 
 
@@ -392,9 +394,9 @@ async def test_an_internal_error_shows_only_the_request_id(http, server, monkeyp
         raise kind("the secret is hunter")
 
     monkeypatch.setattr(server.core, "handle", fail)
-    answer = await http.ask("GET", "/v1/kv-v1/a")
-    assert answer.status == 500
-    (error,) = answer.errors
+    response = await http.ask("GET", "/v1/kv-v1/a")
+    assert response.status == 500
+    (error,) = response.errors
     assert "hunter" not in error
     assert error.split()[-1] in caplog.text
 
@@ -428,12 +430,12 @@ async def test_cross_origin_settings_outlive_a_seal(server: Server):
     assert not server.core.cors.enabled
     await server.unseal()
     assert server.core.cors.allows("https://any.example")
-    shown = (await server.call("read", "sys/config/cors")).data
-    assert shown["enabled"]
-    assert shown["allow_credentials"]
+    config = (await server.call("read", "sys/config/cors")).data
+    assert config["enabled"]
+    assert config["allow_credentials"]
 
 
 @pytest.mark.parametrize("code", [200, 299, 429, 473, 599])
 async def test_health_answers_with_the_status_that_is_asked_for(http, code):
-    answer = await http.ask("GET", f"/v1/sys/health?activecode={code}", token="")
-    assert (answer.status, answer.json["sealed"]) == (code, False)
+    response = await http.ask("GET", f"/v1/sys/health?activecode={code}", token="")
+    assert (response.status, response.json["sealed"]) == (code, False)

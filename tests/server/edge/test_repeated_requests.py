@@ -1,5 +1,6 @@
-"""Repeated requests: parsed headers, tokens and ACLs are cached, and everything that would change an answer counts at
-once."""
+"""Parsed headers, tokens and ACLs are cached for repeated requests, but any change that affects the response applies
+immediately.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ LARGE = f"{ROOT.prefix}sys/policy/large"
 
 
 class Asked:
-    """One request of a client with a policy of its own."""
+    """A request that a test can send repeatedly, with a token that has its own policy."""
 
     def __init__(self, http: Client, token: str, verb: str, path: str, body: object) -> None:
         self._http, self._token, self._request = http, token, (verb, path, body)
@@ -57,6 +58,7 @@ REQUESTS = {
 
 @pytest.fixture(params=[*REQUESTS, "read with an entity"])
 async def asked(server, request):
+    """Yield a request that has been repeated until it is cached."""
     if request.param == "read with an entity":
         await server.call("update", "sys/auth/userpass", {"type": "userpass"})
         await server.call("update", "auth/userpass/users/u", {"password": "p", "token_policies": ["own"]})
@@ -71,18 +73,18 @@ async def asked(server, request):
 
 async def test_the_answer_is_the_same(server):
     async with serving(server) as http:
-        answers = [await http.ask("GET", "/v1/kv-v1/a") for _ in range(6)]
-        shapes = {(a.status, a.body.replace(a.json["request_id"].encode(), b""), *sorted(a.headers)) for a in answers}
+        responses = [await http.ask("GET", "/v1/kv-v1/a") for _ in range(6)]
+        shapes = {(a.status, a.body.replace(a.json["request_id"].encode(), b""), *sorted(a.headers)) for a in responses}
         assert len(shapes) == 1
-        assert len({answer.json["request_id"] for answer in answers}) == 6
-        assert answers[0].json["mount_type"] == "kv"  # some clients refuse answers without it
+        assert len({response.json["request_id"] for response in responses}) == 6
+        assert responses[0].json["mount_type"] == "kv"  # Some clients reject responses without this field.
 
 
 async def test_repeated_writes_with_empty_answers_are_all_stored(server):
     async with serving(server) as http:
-        answers = [await http.ask("POST", "/v1/kv-v1/b", {"x": value}) for value in range(6)]
-        assert {(answer.status, answer.body, *sorted(answer.headers)) for answer in answers} == {
-            (204, b"", *sorted(answers[0].headers))
+        responses = [await http.ask("POST", "/v1/kv-v1/b", {"x": value}) for value in range(6)]
+        assert {(response.status, response.body, *sorted(response.headers)) for response in responses} == {
+            (204, b"", *sorted(responses[0].headers))
         }
         assert (await http.ask("GET", "/v1/kv-v1/b")).json["data"] == {"x": 5}
 
@@ -112,7 +114,7 @@ async def test_parameters_that_a_policy_denies_are_refused(server):
     token = await server.token(["own"])
     async with serving(server) as http:
         for version, status in [*[("plaintexts", 200)] * 6, ("key_version", 403), ("plaintexts", 200)]:
-            body = {"plaintext": TEXT, version: 1, "_": "x" * (20 - len(version))}  # of one length
+            body = {"plaintext": TEXT, version: 1, "_": "x" * (20 - len(version))}  # All bodies have the same length.
             assert (await http.ask("POST", "/v1/transit/encrypt/k", body, token)).status == status
 
 
@@ -133,7 +135,7 @@ async def test_a_removed_or_new_mount_applies_immediately(server, asked):
     assert (await asked()).status in (403, 404)
     for kind in MOUNTS:
         await server.call("update", f"sys/mounts/{kind}", {"type": kind})
-    assert (await asked()).status in (403, 404)  # what was there is not
+    assert (await asked()).status in (403, 404)  # The new mounts do not have the old data.
 
 
 async def test_a_sealed_server_answers_nobody(server, asked):
@@ -149,7 +151,7 @@ async def test_a_new_rate_limit_applies_immediately(server, asked):
 
 
 async def audited(server, log) -> Path:
-    """The file of a new audit device."""
+    """Enable a file audit device that writes to ``log``, and return that path."""
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
     return log
 
@@ -166,7 +168,7 @@ async def test_every_request_is_recorded(server, asked, tmp_path):
 
 
 async def test_a_new_namespace_applies_immediately(server, asked):
-    """Requests are answered as before, and in a namespace that is locked they are refused."""
+    """Existing requests keep working, and requests in a locked namespace are rejected."""
     await server.call("update", "sys/namespaces/team")
     await asked.settle()
     await server.call("update", "sys/mounts/kv", {"type": "kv-v2"}, namespace="team/")
@@ -176,8 +178,8 @@ async def test_a_new_namespace_applies_immediately(server, asked):
     token = (await server.call("update", "auth/token/create", {"policies": ["own"]}, namespace="team/")).auth
     inside = Asked(asked._http, token["client_token"], "GET", "/v1/team/kv/data/a", None)
     for _ in range(6):
-        answer = await inside()
-        assert answer.json["data"]["data"] == {"x": 2}
+        response = await inside()
+        assert response.json["data"]["data"] == {"x": 2}
     await server.call("update", "sys/namespaces/api-lock/lock/team")
     assert (await inside()).status == 503
 
@@ -191,9 +193,9 @@ async def test_nothing_is_done_that_no_audit_device_records(server, asked, tmp_p
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(server.core.audit.devices["file/"].channel.device, "_append", fail)
-    answer = await asked()
-    assert answer.status == 500
-    assert "no audit device could record the request" in answer.errors[0]
+    response = await asked()
+    assert response.status == 500
+    assert "no audit device could record the request" in response.errors[0]
     assert await server.plain() == before
 
 
@@ -208,8 +210,8 @@ async def test_repeated_writes_are_all_stored(server):
     async with serving(server) as http:
 
         async def write(client, value, **options):
-            answer = await client.ask("POST", "/v1/kv-v2/data/a", {"data": {"x": value}, "options": options})
-            return answer.json["errors"] if answer.status == 400 else (answer.json["data"]["version"], value)
+            response = await client.ask("POST", "/v1/kv-v2/data/a", {"data": {"x": value}, "options": options})
+            return response.json["errors"] if response.status == 400 else (response.json["data"]["version"], value)
 
         assert [await write(http, value) for value in range(6)] == [(value + 2, value) for value in range(6)]
         others = [Client(http.server, http.listener) for _ in range(9)]
@@ -231,11 +233,11 @@ async def test_reads_with_different_queries_get_different_answers(server):
     async with serving(server) as http:
         for _ in range(6):
             for version in (1, 2):
-                answer = await http.ask("GET", f"/v1/two/data/a?version={version}")
-                assert answer.json["data"]["data"] == {"x": version}
-            for verb in ("POST", "PUT"):  # whose parameters are in the body
-                answer = await http.ask(verb, f"/v1/transit/encrypt/k?plaintext={TEXT}")
-                assert answer.errors == ["missing plaintext to encrypt"]
+                response = await http.ask("GET", f"/v1/two/data/a?version={version}")
+                assert response.json["data"]["data"] == {"x": version}
+            for verb in ("POST", "PUT"):  # These verbs take their parameters from the body only.
+                response = await http.ask(verb, f"/v1/transit/encrypt/k?plaintext={TEXT}")
+                assert response.errors == ["missing plaintext to encrypt"]
 
 
 async def test_a_page_of_another_origin_is_refused_at_once(server):
@@ -269,8 +271,8 @@ async def test_a_secret_that_is_read_again_and_again_is_read_as_it_is(server):
     async with serving(server) as http:
 
         async def read(query=""):
-            answer = await http.ask("GET", f"/v1/two/data/a{query}")
-            return answer.status, answer.json.get("data")
+            response = await http.ask("GET", f"/v1/two/data/a{query}")
+            return response.status, response.json.get("data")
 
         for value in (1, 2):
             written = await server.call("update", "two/data/a", {"data": {"x": value}})

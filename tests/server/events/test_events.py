@@ -1,4 +1,4 @@
-"""Events reach those who may have them, over a WebSocket and as lines."""
+"""Events are delivered to authorized subscribers, over a WebSocket or as newline-delimited JSON."""
 
 from __future__ import annotations
 
@@ -86,16 +86,16 @@ async def test_each_change_of_a_secret_is_an_event(server):
         await server.call("update", "kv-v2/metadata/a", {"max_versions": 3})
         await server.call("patch", "kv-v2/metadata/a", {"max_versions": 4})
         await server.call("delete", "kv-v2/metadata/a")
-        await server.call("delete", "kv-v2/metadata/a")  # there is nothing to delete any more
+        await server.call("delete", "kv-v2/metadata/a")  # Nothing is left to delete, so this sends no event.
         await server.call("update", "kv-v2/config", {"max_versions": 5})
         await server.call("update", "kv-v1/a", {"b": "c"})
         await server.call("delete", "kv-v1/a")
-        found = [(await subscriber.next())["data"] for _ in range(11)]
-    shown = [
-        (each["event_type"], each["event"]["metadata"]["path"], each["event"]["metadata"]["data_path"])
-        for each in found
+        payloads = [(await subscriber.next())["data"] for _ in range(11)]
+    summaries = [
+        (payload["event_type"], payload["event"]["metadata"]["path"], payload["event"]["metadata"]["data_path"])
+        for payload in payloads
     ]
-    assert shown == [
+    assert summaries == [
         ("kv-v2/data-patch", "kv-v2/data/a", "kv-v2/data/a"),
         ("kv-v2/data-delete", "kv-v2/data/a", "kv-v2/data/a"),
         ("kv-v2/undelete", "kv-v2/undelete/a", "kv-v2/data/a"),
@@ -108,8 +108,8 @@ async def test_each_change_of_a_secret_is_an_event(server):
         ("kv-v1/write", "kv-v1/a", "kv-v1/a"),
         ("kv-v1/delete", "kv-v1/a", "kv-v1/a"),
     ]
-    assert found[3]["event"]["metadata"]["deleted_versions"] == "[1, 2]"
-    assert "hunter2" not in str(found)
+    assert payloads[3]["event"]["metadata"]["deleted_versions"] == "[1, 2]"
+    assert "hunter2" not in str(payloads)
     assert server.tenant.namespaces.events.subscriptions == set()
 
 
@@ -117,31 +117,31 @@ async def test_each_change_of_a_lease_is_an_event():
     db, users = await serve()
     async with serving(db) as client, subscribed(client, "lease*") as subscriber:
 
-        async def told(*expected, lease):
+        async def expect_events(*expected, lease):
             path, _, _ = lease.rpartition("/")
-            about = {"lease_id": lease, "path": path, "data_path": path}
-            shown = [
-                (f"lease/{type_}", {**about, "operation": operation, "modified": str(operation != "expire").lower()})
+            metadata = {"lease_id": lease, "path": path, "data_path": path}
+            expected_events = [
+                (f"lease/{type_}", {**metadata, "operation": operation, "modified": str(operation != "expire").lower()})
                 for type_, operation in expected
             ]
-            assert await subscriber.told(len(expected)) == shown
+            assert await subscriber.told(len(expected)) == expected_events
 
         lease = await give(db)
         await db.call("update", "sys/leases/renew", {"lease_id": lease})
         await db.call("update", "sys/leases/revoke", {"lease_id": lease, "sync": True})
-        await told(("issued", "issue"), ("renewed", "renew"), ("revoked", "revoke"), lease=lease)
+        await expect_events(("issued", "issue"), ("renewed", "renew"), ("revoked", "revoke"), lease=lease)
         lease = await give(db)
-        await db.call("update", "sys/leases/revoke", {"lease_id": lease})  # in the background
+        await db.call("update", "sys/leases/revoke", {"lease_id": lease})  # This revocation runs in the background.
         users.broken = "the database is down"
         await db.reap()
         users.broken = ""
         db.clock.advance(20)
         await db.reap()
-        await told(("issued", "issue"), ("revoked", "revoke"), lease=lease)
+        await expect_events(("issued", "issue"), ("revoked", "revoke"), lease=lease)
         lease = await give(db)
         db.clock.advance(3601)
         await db.reap()
-        await told(("issued", "issue"), ("expired", "expire"), lease=lease)
+        await expect_events(("issued", "issue"), ("expired", "expire"), lease=lease)
         token = await db.token(["root"])
         lease = await give(db, token=token)
         users.broken = "the database is down"
@@ -150,7 +150,7 @@ async def test_each_change_of_a_lease_is_an_event():
         users.broken = ""
         db.clock.advance(20)
         await db.reap()
-        await told(("issued", "issue"), ("revoked", "revoke"), lease=lease)
+        await expect_events(("issued", "issue"), ("revoked", "revoke"), lease=lease)
         assert not db.tenant.revocations._cut_short
     await db.seal()
 
@@ -220,8 +220,8 @@ def _above(name):
 
 @pytest.mark.parametrize("path_test", ["== kv-v2/data/a", "matches `/(a+)+$`"])
 async def test_a_filter_selects_events(server, path_test):
-    wanted = f'data_path {path_test} and operation != "data-write"'
-    async with serving(server) as client, subscribed(client, filter=wanted) as subscriber:
+    expression = f'data_path {path_test} and operation != "data-write"'
+    async with serving(server) as client, subscribed(client, filter=expression) as subscriber:
         for name in "ab":
             await server.call("update", f"kv-v2/data/{name}", {"data": {}})
             await server.call("delete", f"kv-v2/data/{name}")
@@ -253,22 +253,22 @@ async def test_invalid_subscriptions_are_refused(server, path, data, message):
 async def test_without_permission_there_is_no_websocket(server):
     async with serving(server) as client:
         for token in ("", await server.token(["default"])):
-            with pytest.raises(aiohttp.WSServerHandshakeError) as refusal:
+            with pytest.raises(aiohttp.WSServerHandshakeError) as denial:
                 async with subscribed(client, token=token):
                     pass
-            assert refusal.value.status == 403
+            assert denial.value.status == 403
 
 
 async def test_events_are_lines_for_other_clients(server):
     async with serving(server) as client, aiohttp.ClientSession() as session:
         url = f"http://{client.listener.address}/v1/sys/events/subscribe/kv-v2/data-write?json=true"
-        async with session.get(url, headers={"X-Vault-Token": server.root}) as answer:
-            assert (answer.status, answer.content_type) == (200, "application/x-ndjson")
-            assert answer.headers["X-Accel-Buffering"] == "no"  # or nginx collects the lines
+        async with session.get(url, headers={"X-Vault-Token": server.root}) as response:
+            assert (response.status, response.content_type) == (200, "application/x-ndjson")
+            assert response.headers["X-Accel-Buffering"] == "no"  # Without this header, nginx buffers the lines.
             for name in "ab":
                 await server.call("update", f"kv-v2/data/{name}", {"data": {}})
-                found = orjson.loads(await answer.content.readline())
-                assert found["data"]["event"]["metadata"]["path"] == f"kv-v2/data/{name}"
+                event = orjson.loads(await response.content.readline())
+                assert event["data"]["event"]["metadata"]["path"] == f"kv-v2/data/{name}"
 
 
 async def test_the_websocket_answers_pings_and_closes(server):
@@ -304,9 +304,9 @@ async def test_unusual_requests_are_events_for_those_who_may_read_them(server):
         subscribed(client, "*", await server.token(["without"])) as other,
     ):
         server.core.anomalies._tell(finding)
-        found = (await reader.next())["data"]
-        assert found["event_type"] == "anomaly/refusals"
-        assert found["event"]["metadata"] == {
+        payload = (await reader.next())["data"]
+        assert payload["event_type"] == "anomaly/refusals"
+        assert payload["event"]["metadata"] == {
             "address": "10.0.0.7",
             "data_path": "sys/anomalies",
             "identity": "userpass-eve",
@@ -330,7 +330,8 @@ async def test_a_standby_passes_the_events_of_the_active_node_on(monkeypatch):
         with pytest.raises(aiohttp.WSServerHandshakeError):
             async with subscribed(standby.client, token="wrong"):
                 pass
-        async with subscribed(standby.client, "anomaly/*") as subscriber:  # about the node that is asked
+        # Anomaly events come from the node that the client is connected to.
+        async with subscribed(standby.client, "anomaly/*") as subscriber:
             standby.core.anomalies._tell(Finding(1.0, "rate", "a", "", "", "100 requests"))
             assert await subscriber.types(1) == ["anomaly/rate"]
 

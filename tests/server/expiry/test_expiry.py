@@ -1,4 +1,4 @@
-"""What ends when, by a clock that tests advance."""
+"""Expiration of entries, driven by a clock that the tests advance."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from caveau.tests.storage.doubles import PlainCipher
 
 @pytest.fixture
 def expiry():
-    """An index whose things, when they end, are noted in ``ended``; kind ``broken`` cannot end."""
+    """Return an expiry index that records expired IDs in ``ended``. Expiring the kinds ``broken`` and ``unreachable``
+    fails.
+    """
     store = Store(InmemStore(), PlainCipher())
     ended: list[str] = []
 
@@ -29,9 +31,9 @@ def expiry():
     async def unreachable(txn, id_):
         raise StoreError("the disk is gone")
 
-    enders = {"thing": end, "broken": fail, "unreachable": unreachable}
+    handlers = {"thing": end, "broken": fail, "unreachable": unreachable}
     index = Expiry(store, "namespaces/root/", ExpiryIndex())
-    for kind, handler in enders.items():
+    for kind, handler in handlers.items():
         index.register(kind, end=handler)
     index.ended = ended
     index.store = store
@@ -176,13 +178,13 @@ async def test_a_token_that_was_renewed_lives_on(server):
 
 
 async def test_a_token_renewed_while_it_is_reaped_lives_on(server):
-    """The index may say that it is over when the token says that it is not: the token is right."""
+    """If the expiry index has a stale entry for a token, the token's own expiration time wins."""
     token = await server.token(["default"], ttl="1h")
-    found = await server.tenant.tokens.lookup(server.tenant.store, token)
+    entry = await server.tenant.tokens.lookup(server.tenant.store, token)
     await server.call("update", "auth/token/renew", {"token": token, "increment": "2h"})
 
     async def stale(txn):
-        server.tenant.expiry.add(txn, found.expire_time, "token", found.key)
+        server.tenant.expiry.add(txn, entry.expire_time, "token", entry.key)
 
     await server.tenant.store.run(stale)
     server.clock.advance(3601)

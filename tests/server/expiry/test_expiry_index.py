@@ -1,4 +1,4 @@
-"""Which of many namespaces have something due."""
+"""The expiry index tracks which namespaces have entries that are due."""
 
 from __future__ import annotations
 
@@ -71,28 +71,28 @@ async def test_a_namespace_whose_look_failed_is_looked_at_again(expiry_index, mo
 async def test_only_namespaces_with_something_due_are_searched(monkeypatch):
     server = await Server().start()
     namespaces = server.core.namespaces
-    namespaces.reaper.task.cancel()  # the test says itself when
+    namespaces.reaper.task.cancel()  # The test triggers reaping itself.
     for i in range(500):
         await server.call("update", f"sys/namespaces/n{i}")
         await server.token(["default"], ttl=f"{100 + i}s", at=f"n{i}/auth/token/create")
         if i % 50 == 0:
             await asyncio.sleep(0)
     await namespaces.reaper.reap()
-    looked, list_ = [], namespaces.store.list
+    scanned, list_ = [], namespaces.store.list
 
-    async def look(prefix="", *args, **options):
+    async def record_scan(prefix="", *args, **options):
         if prefix.endswith(LOOK) and not prefix.startswith("namespaces/root/"):
-            looked.append(prefix)
+            scanned.append(prefix)
         return await list_(prefix, *args, **options)
 
-    monkeypatch.setattr(namespaces.store, "list", look)
+    monkeypatch.setattr(namespaces.store, "list", record_scan)
     await namespaces.reaper.reap()
-    assert not looked
+    assert not scanned
     server.clock.advance(100 + 299.5)
     assert await namespaces.reaper.reap() == 300
-    assert len(set(looked)) == 300
+    assert len(set(scanned)) == 300
     await server.call("update", "sys/leases/revoke-prefix/auth/token", {"sync": False}, namespace="n499/")
     assert await namespaces.reaper.reap() == 1
-    assert looked[-1] == f"{namespaces.at('n499/').prefix}{LOOK}"
+    assert scanned[-1] == f"{namespaces.at('n499/').prefix}{LOOK}"
     assert await namespaces.reaper.reap() == 0
     await server.seal()

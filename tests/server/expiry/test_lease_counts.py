@@ -1,4 +1,4 @@
-"""How many leases and tokens there may be."""
+"""Lease count quotas, which limit the number of leases and tokens."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def test_a_lease_too_many_is_refused_and_undone(db):
         await db.call("read", "db/creds/a")
     while await db.reap():
         pass
-    assert len(db.users.present) == 2  # what the engine had made for the third is taken back
+    assert len(db.users.present) == 2  # The credentials that the engine created for the third lease were revoked.
     await db.call("update", "sys/leases/revoke", {"lease_id": leases[0], "sync": True})
     await db.call("read", "db/creds/a")
     text = (await db.call("read", "sys/metrics", {"format": "prometheus"})).body.decode()
@@ -65,7 +65,7 @@ async def test_a_token_too_many(db):
     for params in ({}, {"type": "batch"}):
         with pytest.raises(RateLimited):
             await db.token(["default"], **params)
-    await db.token(["root"])  # there is always a way in
+    await db.token(["root"])  # Root tokens are exempt, so that operators are never locked out.
     await db.call("read", "db/creds/a")
 
 
@@ -113,7 +113,7 @@ async def test_a_path_in_a_mount(db):
     for name in ("a", "b", "ab"):
         await db.call("read", f"db/creds/{name}")
     await db.call("update", f"{COUNT}/q", {"max_leases": 2, "path": "db/creds/a"})
-    assert await _count(db) == 1  # what was there before, and no other path
+    assert await _count(db) == 1  # Existing leases are counted, but only those of this path.
     kept = await db.call("read", "db/creds/a")
     await _refused(db, "read", "db/creds/a")
     await db.call("read", "db/creds/b")
@@ -124,7 +124,7 @@ async def test_a_path_in_a_mount(db):
     await _refused(db, "read", "db/creds/a")
     await db.seal()
     await db.unseal()
-    await _refused(db, "read", "db/creds/a")  # also right after a start
+    await _refused(db, "read", "db/creds/a")  # The quota also applies immediately after a restart.
     assert (
         'quota_lease_count_counter{name="q"} 2'
         in (await db.call("read", "sys/metrics", {"format": "prometheus"})).body.decode()
@@ -164,7 +164,7 @@ async def test_a_role_of_logins(db):
     async def log_in(role):
         return (await db.call("update", "auth/approle/login", {"role_id": role}, "")).auth["client_token"]
 
-    await log_in("a")  # nobody had to know for which role
+    await log_in("a")  # No quota needs the role yet, so this login's role is not recorded.
     await db.call("update", f"{COUNT}/q", {"max_leases": 2, "path": "auth/approle", "role": "a"})
     first = await log_in("a")
     await log_in("b")
@@ -195,7 +195,7 @@ async def test_leases_that_come_while_a_quota_counts(db):
     for number in range(3):
         await db.call("read", f"db/creds/{number}")
     index = db.tenant.leases.index
-    walk, met = index.below, []
+    walk, seen = index.below, []
 
     async def added(txn):
         index.add(txn, "db/creds/0/zzz")
@@ -203,8 +203,8 @@ async def test_leases_that_come_while_a_quota_counts(db):
     async def below(prefix=""):
         async for id_ in walk(prefix):
             yield id_
-            if not met:
-                met.append(id_)
+            if not seen:
+                seen.append(id_)
                 await db.tenant.store.run(added)
                 await db.call("update", "sys/leases/revoke-prefix/db/creds/1")
                 await db.call("update", "sys/leases/revoke", {"lease_id": id_, "sync": True})

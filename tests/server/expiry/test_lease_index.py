@@ -1,4 +1,4 @@
-"""How many leases there are, counted while they come and go."""
+"""The lease index keeps correct counts while leases are added and removed."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def test_leases_that_change_during_the_first_count_are_counted_once():
     async def below(prefix=""):
         async for id_ in walk(prefix):
             yield id_
-            if id_ == "m/b":  # the page that is walked was read before
+            if id_ == "m/b":  # The current page was read before this change.
                 await change(index, store, add=["m/aa", "m/z", "m/cc"], remove=["m/a", "m/d"])
             if id_ == "m/e":
                 await change(index, store, remove=["m/cc", "m/b"])

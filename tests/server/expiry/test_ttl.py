@@ -1,4 +1,4 @@
-"""Lifetimes: the laws that hold for every token and lease, and the texts of what was cut."""
+"""TTL calculation: the invariants for every token and lease, and the warnings when a TTL is capped."""
 
 from __future__ import annotations
 

@@ -9,12 +9,13 @@ CONFIGS = "sys/external-keys/configs"
 
 
 class User(Server):
-    """The client's side: ``use`` gives a mount a key of the configuration ``keys``."""
+    """A test server with shortcuts for the external keys API. They all use the configuration named ``keys``."""
 
     async def configure(self, **settings):
         await self.call("update", f"{CONFIGS}/keys", settings)
 
     async def use(self, name, mount="transit", **settings):
+        """Register the external key ``name`` and grant ``mount`` access to it."""
         await self.call("update", f"{CONFIGS}/keys/keys/{name}", settings)
         await self.call("update", f"{CONFIGS}/keys/keys/{name}/grants/{mount}")
 
@@ -22,7 +23,7 @@ class User(Server):
         return (await self.call("update", path, body)).data
 
     async def transit_key(self, name, **settings):
-        """A transit key ``name`` that is the external key ``name``."""
+        """Create a transit key that is backed by the external key of the same name."""
         await self.use(name, **settings)
         return await self.post(f"transit/keys/{name}", type="external-key", external_key_ref=f"keys:{name}")
 
@@ -37,5 +38,5 @@ async def user(libraries):
 
 @pytest.fixture(scope="session")
 def libraries():
-    """Names and paths of PKCS #11 libraries."""
+    """Return the PKCS #11 libraries, as paths by name. Test modules override this fixture."""
     return {}

@@ -1,4 +1,4 @@
-"""Keys in AWS's Key Management Service, as moto serves it."""
+"""External keys in AWS KMS, as emulated by moto."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ SECRET, TOKEN = "wJalrXUtnFEMI/K7MDENG", "FwoGZXIvYXdzEXAMPLE"
 
 
 def _sign_digest(key, digest, algorithm):
-    """What AWS KMS does with MessageType=DIGEST. moto hashes the digest again."""
+    """Sign a digest as AWS KMS does with MessageType=DIGEST. moto would hash the digest again."""
     hash_ = {"256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512()}[algorithm[-3:]]
     if algorithm.startswith("ECDSA"):
         return key.private_key.sign(digest, ec.ECDSA(Prehashed(hash_)))
@@ -34,7 +34,7 @@ def _sign_digest(key, digest, algorithm):
 
 @pytest.fixture(scope="module")
 def kms():
-    """The endpoint, and the ids of keys. ``move`` gives ``alias/moved`` a new key."""
+    """Start moto, and yield its endpoint and the key IDs. ``move`` points ``alias/moved`` at a new key."""
     from moto.kms import utils
     from moto.server import ThreadedMotoServer
 
@@ -117,10 +117,10 @@ async def test_without_an_answer(aws, config, kms):
     await aws.configure(**config | {"endpoint": f"http://{NOWHERE}"})
     with pytest.raises(
         InvalidRequest, match='failed to use external key "keys:signs": AWS KMS cannot be reached'
-    ) as found:
+    ) as error:
         await aws.post("transit/sign/signs", input=INPUT)
-    shown = json.dumps((await aws.call("read", f"{CONFIGS}/keys")).data)
-    assert not [secret for secret in (SECRET, TOKEN) if secret in shown + str(found.value)]
+    stored_config = json.dumps((await aws.call("read", f"{CONFIGS}/keys")).data)
+    assert not [secret for secret in (SECRET, TOKEN) if secret in stored_config + str(error.value)]
 
 
 async def test_other_namespaces_need_their_own_credentials(aws, config):

@@ -1,4 +1,4 @@
-"""Keys in Azure and Google Cloud, by their documented REST APIs."""
+"""External keys in Azure and Google Cloud, tested against fakes of their documented REST APIs."""
 
 from __future__ import annotations
 
@@ -85,18 +85,20 @@ def _text(raw: bytes) -> str:
 
 @pytest.fixture(scope="module")
 def services(tmp_path_factory):
-    """By plugin: the settings of a configuration, those of a key by its name, and variables for the environment."""
-    folder, there = tmp_path_factory.mktemp("clouds"), Google()
-    authority, context = Authority(folder), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    """Yield, for each plugin: its configuration, a function from a key's name to its settings, and environment
+    variables.
+    """
+    directory, gcp = tmp_path_factory.mktemp("clouds"), Google()
+    authority, context = Authority(directory), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     pair = authority.issue("azure")
     context.load_cert_chain(pair.cert, pair.key)
-    with serving(there.answer) as http, serving(Azure().answer, context) as https:
-        account = Path(google.account(folder / "account.json", there.private, http)).read_text()
-        place = {"project": "house", "region": "europe-west3", "endpoint": f"http://{http}"}
+    with serving(gcp.answer) as http, serving(Azure().answer, context) as https:
+        account = Path(google.account(directory / "account.json", gcp.private, http)).read_text()
+        location = {"project": "house", "region": "europe-west3", "endpoint": f"http://{http}"}
         application = {"tenant_id": "house", "client_id": azure.CLIENT, "client_secret": azure.SECRET}
         yield {
             "gcpckms": (
-                place | {"credentials": account},
+                location | {"credentials": account},
                 lambda name: {"key_ring": "caveau", "crypto_key": name},
                 {},
             ),
@@ -114,20 +116,20 @@ async def test_an_authority_and_transit_keys(user, services, plugin, monkeypatch
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
     await user.configure(plugin=plugin, **config)
-    shown = json.dumps((await user.call("read", f"{CONFIGS}/keys")).data)
-    assert "PRIVATE KEY" not in shown
-    assert azure.SECRET not in shown
+    stored_config = json.dumps((await user.call("read", f"{CONFIGS}/keys")).data)
+    assert "PRIVATE KEY" not in stored_config
+    assert azure.SECRET not in stored_config
     for name in PAIRS:
         await user.use(name, "pki", **key(name))
         body = {"external_key_ref": f"keys:{name}", "common_name": name, "ttl": "1000h"}
         root = certificate((await user.post("pki/root/generate/kms", **body))["certificate"].encode())
         root.verify_directly_issued_by(root)
         await user.transit_key(name, **key(name))
-        how = {"input": INPUT, "signature_algorithm": "pkcs1v15"}
-        signature = (await user.post(f"transit/sign/{name}", **how))["signature"]
-        assert (await user.post(f"transit/verify/{name}", **how, signature=signature))["valid"]
-    sealed = (await user.post("transit/encrypt/rsa", plaintext=INPUT))["ciphertext"]
-    assert (await user.post("transit/decrypt/rsa", ciphertext=sealed))["plaintext"] == INPUT
+        params = {"input": INPUT, "signature_algorithm": "pkcs1v15"}
+        signature = (await user.post(f"transit/sign/{name}", **params))["signature"]
+        assert (await user.post(f"transit/verify/{name}", **params, signature=signature))["valid"]
+    ciphertext = (await user.post("transit/encrypt/rsa", plaintext=INPUT))["ciphertext"]
+    assert (await user.post("transit/decrypt/rsa", ciphertext=ciphertext))["plaintext"] == INPUT
     with pytest.raises(InvalidRequest, match=r"answered 404: .*none"):
         await user.use("none", **key("none"))
 
@@ -150,6 +152,6 @@ async def test_an_authority_and_transit_keys(user, services, plugin, monkeypatch
     ],
 )
 async def test_the_servers_identity_is_not_given_to_others(user, settings, problem):
-    """Nor are mistakes in the settings stored."""
+    """Invalid settings are rejected as well."""
     with pytest.raises(InvalidRequest, match=problem):
         await user.configure(**settings)

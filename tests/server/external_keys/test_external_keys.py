@@ -1,4 +1,4 @@
-"""Keys in a hardware module, as SoftHSM plays one, that sign for the pki engine."""
+"""The pki engine signs with keys in an HSM, as emulated by SoftHSM."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ HSM = {"plugin": "pkcs11", "lib": "softhsm", "token_label": "keys", "pin": PIN}
 
 @pytest.fixture(scope="module")
 def module(tmp_path_factory):
-    """The path of a library whose token has an EC, an RSA and an AES key."""
+    """Yield the path of a PKCS #11 library whose token has an EC, an RSA and an AES key."""
     require("softhsm2-util")
     home = tmp_path_factory.mktemp("softhsm")
     (home / "softhsm2.conf").write_text(f"directories.tokendir = {home}\n")
@@ -53,6 +53,7 @@ async def server(module):
 
 
 async def use(server, key, **settings):
+    """Register a key of the HSM and grant the pki mount access to it."""
     await server.call("update", f"{CONFIGS}/hsm/keys/{key}", settings or {"label": key})
     await server.call("update", f"{CONFIGS}/hsm/keys/{key}/grants/pki")
 
@@ -67,9 +68,9 @@ async def test_an_authority_whose_key_stays_in_the_module(server, key, more):
     named = {"external_key_ref": f"hsm:{key}", "common_name": "Root", "ttl": "1000h"}
     root = x509.load_pem_x509_certificate((await post("root/generate/kms", **named, **more))["certificate"].encode())
     root.verify_directly_issued_by(root)
-    shown = (await server.call("read", "pki/key/default")).data
-    assert shown["key_type"] == "external-key"
-    assert (await post("keys/generate/kms", external_key_ref=f"hsm:{key}"))["key_id"] == shown["key_id"]
+    pki_key = (await server.call("read", "pki/key/default")).data
+    assert pki_key["key_type"] == "external-key"
+    assert (await post("keys/generate/kms", external_key_ref=f"hsm:{key}"))["key_id"] == pki_key["key_id"]
     assert x509.load_pem_x509_csr((await post("intermediate/generate/kms", **named))["csr"].encode()).is_signature_valid
     await post("roles/any", allow_any_name=True, key_type="ec", **more)
     issued = await post("issue/any", common_name="a.example.com", ttl="1h")
@@ -78,12 +79,12 @@ async def test_an_authority_whose_key_stays_in_the_module(server, key, more):
     await post("revoke", serial_number=issued["serial_number"])
     crl = x509.load_der_x509_crl((await server.call("read", "pki/crl")).body)
     assert crl.is_signature_valid(root.public_key())
-    assert [each.serial_number for each in crl] == [leaf.serial_number]
+    assert [revoked.serial_number for revoked in crl] == [leaf.serial_number]
     if not more:
-        asked = ocsp.OCSPRequestBuilder().add_certificate(leaf, root, hashes.SHA256()).build()
-        question = base64.b64encode(asked.public_bytes(Encoding.DER)).decode()
-        answer = await server.call("read", f"pki/ocsp/{question}")
-        assert ocsp.load_der_ocsp_response(answer.body).certificate_status == ocsp.OCSPCertStatus.REVOKED
+        ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(leaf, root, hashes.SHA256()).build()
+        encoded = base64.b64encode(ocsp_request.public_bytes(Encoding.DER)).decode()
+        response = await server.call("read", f"pki/ocsp/{encoded}")
+        assert ocsp.load_der_ocsp_response(response.body).certificate_status == ocsp.OCSPCertStatus.REVOKED
 
 
 async def test_only_mounts_with_permission_use_a_key(server):
@@ -140,7 +141,7 @@ async def test_mistakes_are_named(server, path, body, problem):
 
 
 async def test_a_wrong_pin_is_given_once(server):
-    """Tokens lock themselves after a few."""
+    """HSM tokens lock after a few wrong PINs."""
     for _ in range(2):
         with pytest.raises(InvalidRequest, match="refuses the PIN, which is not tried again"):
             await server.call("update", f"{CONFIGS}/a", {**HSM, "pin": "00000"})
@@ -156,8 +157,8 @@ async def test_transit_encrypts_with_a_key_in_cloudhsm(module, tmp_path):
     await server.call("update", "transit/keys/aes", {"type": "external-key", "external_key_ref": "hsm:aes"})
     text = {"plaintext": base64.b64encode(b"x").decode(), "associated_data": base64.b64encode(b"about").decode()}
     sealed = [(await server.call("update", "transit/encrypt/aes", text)).data["ciphertext"] for _ in range(2)]
-    assert sealed[0][:24] != sealed[1][:24]  # the nonce
+    assert sealed[0][:24] != sealed[1][:24]  # The nonces differ.
     for ciphertext in sealed:
-        given = {"ciphertext": ciphertext, "associated_data": text["associated_data"]}
-        assert (await server.call("update", "transit/decrypt/aes", given)).data["plaintext"] == text["plaintext"]
+        params = {"ciphertext": ciphertext, "associated_data": text["associated_data"]}
+        assert (await server.call("update", "transit/decrypt/aes", params)).data["plaintext"] == text["plaintext"]
     await server.seal()

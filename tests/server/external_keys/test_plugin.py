@@ -22,8 +22,8 @@ async def test_a_stored_secret_is_not_sent_to_another_server(server, plugin, add
             await server.call("patch", CONFIG, {address: other, "verify": False})
     await server.call("patch", CONFIG, {address: "https://a.example", "more": "m", "verify": False})
     await server.call("patch", CONFIG, {address: "https://b.example", secret: "t", "verify": False})
-    shown = (await server.call("read", CONFIG)).data
-    assert shown == {"plugin": plugin, address: "https://b.example", secret: "(redacted)", "more": "m"}
+    config = (await server.call("read", CONFIG)).data
+    assert config == {"plugin": plugin, address: "https://b.example", secret: "(redacted)", "more": "m"}
 
 
 async def test_a_configuration_without_a_secret_can_change(server):

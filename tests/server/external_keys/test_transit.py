@@ -1,4 +1,4 @@
-"""Transit keys that stay in a hardware module, as SoftHSM plays one."""
+"""Transit keys that stay in an HSM, as emulated by SoftHSM."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ async def public_key(hsm, name):
     ],
 )
 async def test_signatures(hsm, name, how, arguments):
-    shown = await hsm.transit_key(name, label=name)
-    assert (shown["type"], shown["keys"]) == ("external-key", {"1": f"keys:{name}"})
+    key = await hsm.transit_key(name, label=name)
+    assert (key["type"], key["keys"]) == ("external-key", {"1": f"keys:{name}"})
     body = {"input": INPUT, **how}
     signed = await hsm.post(f"transit/sign/{name}", **body)
     signature = base64.b64decode(signed["signature"].removeprefix("vault:v1:"))
@@ -57,8 +57,8 @@ async def test_signatures(hsm, name, how, arguments):
 
 async def test_a_batch_and_the_format_of_json_web_signatures(hsm):
     await hsm.transit_key("ec", label="ec")
-    answer = await hsm.post("transit/sign/ec", batch_input=[{"input": INPUT}, {}], marshaling_algorithm="jws")
-    good, bad = answer["batch_results"]
+    response = await hsm.post("transit/sign/ec", batch_input=[{"input": INPUT}, {}], marshaling_algorithm="jws")
+    good, bad = response["batch_results"]
     raw = base64.urlsafe_b64decode(good["signature"].removeprefix("vault:v1:") + "==")
     numbers = (int.from_bytes(raw[:32]), int.from_bytes(raw[32:]))
     (await public_key(hsm, "ec")).verify(utils.encode_dss_signature(*numbers), b"release 1.0", ec.ECDSA(SHA256))
@@ -66,7 +66,7 @@ async def test_a_batch_and_the_format_of_json_web_signatures(hsm):
 
 
 async def test_encryption(hsm):
-    """Also after a rotation to another key, which is of another kind."""
+    """Decryption also works after rotating to a key of another type."""
     await hsm.transit_key("aes", label="aes")
     sealed = (await hsm.post("transit/encrypt/aes", plaintext=INPUT))["ciphertext"]
     bound = (await hsm.post("transit/encrypt/aes", plaintext=INPUT, associated_data=INPUT))["ciphertext"]
@@ -78,9 +78,11 @@ async def test_encryption(hsm):
     with pytest.raises(InvalidRequest, match='failed to use external key "keys:aes"'):
         await hsm.post("transit/decrypt/aes", ciphertext=bound)
     both = await hsm.post("transit/decrypt/aes", batch_input=[{"ciphertext": sealed}, {"ciphertext": sealed}])
-    assert [each["plaintext"] for each in both["batch_results"]] == [INPUT, INPUT]
-    made = await hsm.post("transit/datakey/plaintext/aes", key_version=1)
-    assert (await hsm.post("transit/decrypt/aes", ciphertext=made["ciphertext"]))["plaintext"] == made["plaintext"]
+    assert [item["plaintext"] for item in both["batch_results"]] == [INPUT, INPUT]
+    data_key = await hsm.post("transit/datakey/plaintext/aes", key_version=1)
+    assert (await hsm.post("transit/decrypt/aes", ciphertext=data_key["ciphertext"]))["plaintext"] == data_key[
+        "plaintext"
+    ]
     assert (await hsm.post("transit/rewrap/aes", ciphertext=sealed))["ciphertext"].startswith("vault:v2:")
 
 

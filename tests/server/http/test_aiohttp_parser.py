@@ -1,4 +1,4 @@
-"""aiohttp without its client, in a process of its own: what is imported stays imported."""
+"""The server imports aiohttp without its client. Each test uses a subprocess, because imports cannot be undone."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ assert sys.modules["aiohttp"] is aiohttp
 
 
 def runs(code: str) -> None:
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
+    process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+    assert process.returncode == 0, process.stderr
 
 
 def test_the_server_does_without_the_client():

@@ -1,4 +1,4 @@
-"""Who gets memory for a request body, and who waits. Sizes are in bytes, as if these were megabytes."""
+"""Allocation of memory to request bodies. The sizes are tiny; think of each byte as a megabyte."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ from caveau.server.http.body_budget import BodyBudget, Busy
 
 @pytest.fixture(autouse=True)
 def patience(monkeypatch):
-    """No test depends on how long something takes."""
+    """Make the timeouts so long that no test depends on timing."""
     monkeypatch.setattr(body_budget, "_PAUSE", 1000.0)
     monkeypatch.setattr(body_budget, "_PATIENCE", 1_000_000)
 
 
 @pytest.fixture
 def checks(monkeypatch, patience):
-    """What arrives is checked in each turn of the event loop. A body is slow if nothing has arrived since then."""
+    """Check progress on every event loop iteration, so that a body counts as slow if nothing arrived since the last
+    one.
+    """
     monkeypatch.setattr(body_budget, "_PAUSE", 0.0)
     monkeypatch.setattr(body_budget, "_STEP", 1)
 
@@ -30,6 +32,7 @@ async def turns(count: int = 10) -> None:
 
 
 def asked(budget: BodyBudget, client: str, size: int, stop=lambda error: None) -> asyncio.Task:
+    """Request memory for a body in a background task."""
     return asyncio.create_task(budget.share(client, size, stop))
 
 
@@ -47,13 +50,13 @@ async def test_bodies_get_memory_in_the_order_in_which_they_came():
 
 async def test_a_client_with_many_bodies_delays_only_itself():
     budget = BodyBudget(100)
-    of_one = [asked(budget, "a", 10) for _ in range(50)]
+    tasks = [asked(budget, "a", 10) for _ in range(50)]
     await turns()
-    assert [each.done() for each in of_one] == [True] * 2 + [False] * 48
+    assert [task.done() for task in tasks] == [True] * 2 + [False] * 48
     for other in "bcd":
         (await budget.share(other, 25, print)).end()
-    for each in of_one:
-        (await each).end()
+    for task in tasks:
+        (await task).end()
 
 
 async def test_a_body_that_is_larger_than_the_memory_waits_until_it_is_alone():
@@ -73,7 +76,7 @@ async def test_who_sends_nothing_more_gives_the_rest_back(checks):
         await share.hold(5)
     other = await budget.share("e", 25, print)
     for share in silent:
-        await share.hold(25)  # slow, but it can go on
+        await share.hold(25)  # A slow client can still continue.
         await share.complete()
         share.end()
     other.end()
@@ -118,17 +121,17 @@ async def test_who_waits_for_too_long_is_told(checks, monkeypatch):
     await complete.complete()
     with pytest.raises(Busy, match="max_total_request_size"):
         await budget.share("b", 1, print)
-    own = asked(budget, "a", 1)
+    second_body = asked(budget, "a", 1)
     await turns()
-    assert not own.done()  # it waits as long as its client needs the memory for another body
+    assert not second_body.done()  # It keeps waiting while its own client is using the memory for another body.
     complete.end()
-    (await own).end()
+    (await second_body).end()
     (await budget.share("b", 100, print)).end()
 
 
 async def test_memory_is_given_back_however_bodies_end(checks):
-    """Clients leave while they wait, while they send, and after it."""
-    chance, budget = random.Random(1), BodyBudget(100)
+    """Clients disconnect while waiting, while sending, and after sending."""
+    rng, budget = random.Random(1), BodyBudget(100)
 
     async def send(client: str, size: int) -> None:
         share = await budget.share(client, size, print)
@@ -143,12 +146,12 @@ async def test_memory_is_given_back_however_bodies_end(checks):
 
     tasks = []
     for _ in range(300):
-        tasks.append(asyncio.create_task(send(chance.choice("abcdefgh"), chance.randint(1, 60))))
-        await turns(chance.randint(0, 3))
-        if chance.random() < 0.5:
-            chance.choice(tasks).cancel()
+        tasks.append(asyncio.create_task(send(rng.choice("abcdefgh"), rng.randint(1, 60))))
+        await turns(rng.randint(0, 3))
+        if rng.random() < 0.5:
+            rng.choice(tasks).cancel()
     ended = await asyncio.gather(*tasks, return_exceptions=True)
-    assert {type(each) for each in ended} <= {type(None), asyncio.CancelledError, Busy}
+    assert {type(outcome) for outcome in ended} <= {type(None), asyncio.CancelledError, Busy}
     assert ended.count(None) > 50
     assert budget._all.used == budget._waiting == 0
     assert not budget._clients

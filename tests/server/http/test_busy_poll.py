@@ -1,4 +1,4 @@
-"""The event loop looks for the next request of a client that was back soon, and only then."""
+"""The event loop busy-polls for the next request only if the client sent its previous one quickly."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from caveau.server.http import busy_poll as busy_poll
 
 
 class Loop:
-    """Runs what it is given, a microsecond later each time, until there is nothing more."""
+    """A fake event loop that runs callbacks one microsecond apart until none are left."""
 
     def __init__(self, clock):
         self.clock, self.waiting, self.turns = clock, [], 0
@@ -29,16 +29,18 @@ def clock(monkeypatch):
     return now
 
 
-def served(clock, processors, monkeypatch, *pauses):
-    """For how many turns the loop stayed awake after each answer, to a client that takes so many seconds each time."""
-    monkeypatch.setattr(busy_poll, "processors", lambda: processors)
+def served(clock, cpus, monkeypatch, *pauses):
+    """Return the number of loop iterations spent polling after each response, for a client that pauses for these
+    times.
+    """
+    monkeypatch.setattr(busy_poll, "processors", lambda: cpus)
     loop = Loop(clock)
-    it, turns = busy_poll.BusyPoll(loop), []
+    poller, turns = busy_poll.BusyPoll(loop), []
     for pause in pauses:
         clock[0] += pause
-        it.came(it)
+        poller.came(poller)
         loop.turns = 0
-        it.answered()
+        poller.answered()
         loop.run()
         turns.append(loop.turns)
     return turns
@@ -52,7 +54,7 @@ def test_the_loop_waits_for_a_client_that_comes_back_soon(clock, monkeypatch):
 
 def test_the_loop_sometimes_tries_to_wait_for_a_slower_client(clock, monkeypatch):
     turns = served(clock, 2, monkeypatch, *[400e-6] * 20)
-    assert [number for number, looked in enumerate(turns) if looked] == [8, 17]
+    assert [number for number, polled in enumerate(turns) if polled] == [8, 17]
 
 
 def test_the_only_processor_is_left_to_the_client(clock, monkeypatch):
@@ -60,23 +62,23 @@ def test_the_only_processor_is_left_to_the_client(clock, monkeypatch):
 
 
 def test_the_server_is_crowded_until_it_had_one_client_for_a_while(clock):
-    it = busy_poll.BusyPoll(Loop(clock))
+    poller = busy_poll.BusyPoll(Loop(clock))
     crowded = []
     for client, pause in (("a", 1), ("a", 0.05), ("b", 0.05), ("b", 0.2), ("a", 0.01)):
         clock[0] += pause
-        it.came(client)
-        crowded.append(it.crowded)
+        poller.came(client)
+        crowded.append(poller.crowded)
     assert crowded == [True, True, True, False, True]
 
 
 def test_the_loop_does_not_wait_while_a_request_is_being_answered(clock, monkeypatch):
     monkeypatch.setattr(busy_poll, "processors", lambda: 2)
     loop = Loop(clock)
-    it = busy_poll.BusyPoll(loop)
-    it.answered()
-    it.came(it)
-    it.answered()
+    poller = busy_poll.BusyPoll(loop)
+    poller.answered()
+    poller.came(poller)
+    poller.answered()
     assert loop.waiting
-    it.came(it)
+    poller.came(poller)
     loop.run()
     assert loop.turns == 1

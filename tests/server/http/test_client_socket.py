@@ -1,4 +1,4 @@
-"""The connection to a client, below HTTP."""
+"""The client connection below the HTTP layer."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from caveau.server.http.client_socket import ClientSocket
 
 
 class Gone(socket.socket):
-    """The other end has disconnected: macOS changes no options then."""
+    """A socket whose peer has disconnected, on which macOS rejects ``setsockopt``."""
 
     def setsockopt(self, *_: object) -> None:
         raise OSError(errno.EINVAL, "Invalid argument")
 
 
 async def test_a_client_may_leave_at_once() -> None:
-    with Gone() as left:
-        facts = {"socket": left, "peername": ("127.0.0.1", 4711)}
+    with Gone() as sock:
+        extra_info = {"socket": sock, "peername": ("127.0.0.1", 4711)}
         connection = ClientSocket(asyncio.get_running_loop(), None)
-        connection.connection_made(SimpleNamespace(get_extra_info=facts.get))
+        connection.connection_made(SimpleNamespace(get_extra_info=extra_info.get))
         assert connection.client == "127.0.0.1"

@@ -1,4 +1,4 @@
-"""One connection: requests behind others, bodies that are waited for, clients that are slow or leave early."""
+"""HTTP connections: pipelining, ``Expect: 100-continue``, and clients that are slow or disconnect early."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from caveau.tests.server.sockets import GET, ask, both_loops, dial, exchange, he
 
 
 class Gate:
-    """Holds up commits."""
+    """Blocks the server's commits until ``open`` is called."""
 
     def __init__(self, server: Server) -> None:
         self._open = asyncio.Event()
@@ -41,7 +41,7 @@ async def server():
 
 
 def head(server: Server, *headers: str, version: str = "1.1", path: str = "/v1/kv-v1/a") -> bytes:
-    """Of a request that writes."""
+    """Build the request line and headers of a POST request."""
     lines = [f"POST {path} HTTP/{version}", "Host: x", f"X-Vault-Token: {server.root}", *headers]
     return "\r\n".join([*lines, "", ""]).encode()
 
@@ -65,10 +65,10 @@ async def test_a_client_that_has_sent_its_body_is_not_asked_for_it(server):
         length = f"Content-Length: {len(BODY)}"
         for _ in range(3):
             assert (await http.send(head(server, length, WAITS) + BODY)).status == 204
-        asking = asyncio.create_task(http.send(head(server, length, WAITS, version="1.0")))
-        await until(lambda: any(each.under_way(0) for each in http.listener._server.connections))
+        pending = asyncio.create_task(http.send(head(server, length, WAITS, version="1.0")))
+        await until(lambda: any(connection.under_way(0) for connection in http.listener._server.connections))
         http._writer.write(BODY)
-        assert (await asking).status == 204
+        assert (await pending).status == 204
 
 
 @pytest.mark.parametrize(
@@ -76,8 +76,8 @@ async def test_a_client_that_has_sent_its_body_is_not_asked_for_it(server):
 )
 async def test_a_body_that_will_not_be_read_is_not_asked_for(server, path, length, status):
     async with overhttp.serving(server) as http:
-        answer = await http.send(head(server, f"Content-Length: {length}", WAITS, path=path))
-        assert (answer.status, answer.headers["connection"]) == (status, "close")
+        response = await http.send(head(server, f"Content-Length: {length}", WAITS, path=path))
+        assert (response.status, response.headers["connection"]) == (status, "close")
 
 
 @pytest.mark.parametrize("wrong", [b"xyz\r\n", b"2\r\nabcd\r\n", b"-2\r\nab\r\n"])
@@ -92,25 +92,25 @@ async def test_requests_behind_one_that_waits_are_answered_in_their_order(server
         gate = Gate(server)
         head = f"Host: x\r\nX-Vault-Token: {server.root}\r\n"
         write = f'POST /v1/kv-v1/a HTTP/1.1\r\n{head}Content-Length: 9\r\n\r\n{{"k":"v"}}'
-        asking = asyncio.create_task(http.send(write.encode()))
+        pending = asyncio.create_task(http.send(write.encode()))
         await gate.waiting.wait()
         http._writer.write(f"GET /v1/kv-v1/a HTTP/1.1\r\n{head}\r\n".encode())
         for _ in range(20):
             await asyncio.sleep(0)
         gate.open()
-        assert (await asking).status == 204
-        answer = await http.send(b"")
-        assert answer.json["data"] == {"k": "v"}
+        assert (await pending).status == 204
+        response = await http.send(b"")
+        assert response.json["data"] == {"k": "v"}
 
 
 async def test_list_behind_another_request_is_a_list(server):
     async with overhttp.serving(server) as http:
         await http.send(head(server, f"Content-Length: {len(BODY)}") + BODY)
         get = head(server).replace(b"POST", b"GET")
-        answers = [
+        responses = [
             await http.send(data) for data in (get + get.replace(b"GET", b"LIST").replace(b"/a", b"") + get, b"", b"")
         ]
-        assert [answer.json["data"] for answer in answers] == [{"k": "v"}, {"keys": ["a"]}, {"k": "v"}]
+        assert [response.json["data"] for response in responses] == [{"k": "v"}, {"keys": ["a"]}, {"k": "v"}]
 
 
 @both_loops
@@ -119,27 +119,29 @@ async def test_a_handler_that_fails_answers_500_in_json(caplog):
         raise RuntimeError("secret detail")
 
     async with serving(plain(), broken) as listener:
-        answer = await ask(listener)
-    assert b" 500 " in answer.splitlines()[0]
-    assert answer.endswith(b'{"errors":["internal error"]}\n')
-    assert b"secret detail" not in answer
+        response = await ask(listener)
+    assert b" 500 " in response.splitlines()[0]
+    assert response.endswith(b'{"errors":["internal error"]}\n')
+    assert b"secret detail" not in response
     assert "a request was not handled" in caplog.text
 
 
 def connections(listener: Listener) -> list[Connection]:
-    return [each for each in listener._server.connections if each.transport is not None]
+    return [connection for connection in listener._server.connections if connection.transport is not None]
 
 
 def has_come(listener: Listener, *, part: bool) -> bool:
-    """Whether the client's requests are answered, and ``part`` of one more is there."""
-    return [(each.idle, each._parser.between) for each in connections(listener)] == [(not part, not part)]
+    """Return whether all complete requests have been served and, if ``part`` is set, part of another has arrived."""
+    return [(connection.idle, connection._parser.between) for connection in connections(listener)] == [
+        (not part, not part)
+    ]
 
 
 def pass_time(listener: Listener, seconds: float) -> None:
-    """Have the server find that it is later than it was."""
-    for each in connections(listener):
-        each._arriving_since = each._arriving_since and each._arriving_since - seconds
-        each.expire(asyncio.get_running_loop().time(), listener.config)
+    """Run the connection timeouts as if ``seconds`` had passed."""
+    for connection in connections(listener):
+        connection._arriving_since = connection._arriving_since and connection._arriving_since - seconds
+        connection.expire(asyncio.get_running_loop().time(), listener.config)
 
 
 @pytest.mark.parametrize(
@@ -148,7 +150,9 @@ def pass_time(listener: Listener, seconds: float) -> None:
 )
 @both_loops
 async def test_slow_headers_are_cut_off(data, answer):
-    """Only who has asked something is told so: others may take it for the answer to what they ask next."""
+    """Only a client that has started a request gets a 408. Others might mistake it for the response to their next
+    request.
+    """
     async with serving(plain()) as listener:
         reader, writer = await dial(listener)
         writer.write(data)
@@ -165,7 +169,9 @@ async def test_dripping_headers_do_not_buy_time():
         for count in (1, 2):
             assert not reader.at_eof()
             writer.write(b"GET / HTTP/1.1\r\n" if count == 1 else b"X-A: 1\r\n")
-            await until(lambda count=count: [each._parser._lines for each in connections(listener)] == [count])
+            await until(
+                lambda count=count: [connection._parser._lines for connection in connections(listener)] == [count]
+            )
             pass_time(listener, 60)
         assert (await asyncio.wait_for(reader.read(), 60)).startswith(b"HTTP/1.1 408")
         writer.close()
@@ -183,10 +189,10 @@ CHUNKED = b"POST /x HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n3\r
 )  # fmt: skip
 @both_loops
 async def test_connections_are_cut_off_after_whole_requests_only_if_another_has_begun(packets, part):
-    asked, answered = b"".join(packets).count(b"Host"), []
+    request_count, handled = b"".join(packets).count(b"Host"), []
 
     async def counted(request):
-        answered.append(request)
+        handled.append(request)
         return await hello(request)
 
     async with serving(plain(), counted) as listener:
@@ -194,25 +200,25 @@ async def test_connections_are_cut_off_after_whole_requests_only_if_another_has_
         for packet in (*packets[:-1], packets[-1] + part):
             writer.write(packet)
             await asyncio.sleep(0.005)
-        await until(lambda: len(answered) == asked and has_come(listener, part=bool(part)))
+        await until(lambda: len(handled) == request_count and has_come(listener, part=bool(part)))
         pass_time(listener, 11)
         if not part:
             writer.write(GET.replace(b"Host", b"Connection: close\r\nHost"))
-        answer = await asyncio.wait_for(reader.read(), 60)
-        assert (answer.count(b"HTTP/1.1 200"), answer.count(b"HTTP/1.1 408")) == (
-            (asked, 1) if part else (asked + 1, 0)
+        response = await asyncio.wait_for(reader.read(), 60)
+        assert (response.count(b"HTTP/1.1 200"), response.count(b"HTTP/1.1 408")) == (
+            (request_count, 1) if part else (request_count + 1, 0)
         )
         writer.close()
 
 
 async def test_slow_bodies_are_cut_off(server):
     async with overhttp.serving(server) as http:
-        asking = asyncio.create_task(http.send(head(server, "Content-Length: 10") + b'{"k"'))
-        await until(lambda: any(each.under_way(0) for each in connections(http.listener)))
+        pending = asyncio.create_task(http.send(head(server, "Content-Length: 10") + b'{"k"'))
+        await until(lambda: any(connection.under_way(0) for connection in connections(http.listener)))
         pass_time(http.listener, 11)  # more than headers may take
-        assert not asking.done()
+        assert not pending.done()
         pass_time(http.listener, 20)
-        assert (await asking).status == 408
+        assert (await pending).status == 408
 
 
 @both_loops
@@ -293,9 +299,9 @@ async def test_a_client_that_has_asked_all_and_says_so_is_answered(waits):
         reader, writer = await dial(listener)
         writer.write(GET + POST)
         writer.write_eof()
-        answers = await asyncio.wait_for(reader.read(), 60)
-        assert answers.count(b"HTTP/1.1 200") == 2
-        assert answers.endswith(b"hello abc")
+        responses = await asyncio.wait_for(reader.read(), 60)
+        assert responses.count(b"HTTP/1.1 200") == 2
+        assert responses.endswith(b"hello abc")
         writer.close()
 
 
@@ -307,10 +313,10 @@ async def test_a_client_that_still_sends_reads_why_it_is_refused(monkeypatch):
 
 @both_loops
 async def test_clients_that_do_not_read_are_cut_off():
-    asked = asyncio.Event()
+    requested = asyncio.Event()
 
     async def big(_request):
-        asked.set()
+        requested.set()
         return Answer(200, b"x" * (64 << 20))
 
     async with serving(plain(http_write_timeout=0.1), big) as listener:
@@ -321,7 +327,7 @@ async def test_clients_that_do_not_read_are_cut_off():
             await loop.sock_connect(client, (host, int(port)))
             await loop.sock_sendall(client, GET)
             server = listener._server
-            await asked.wait()
+            await requested.wait()
             await until(lambda: not server.connections)
 
 
@@ -342,7 +348,7 @@ async def test_a_stream_that_ends_after_its_client_has_left_is_no_error(caplog):
         await reader.readuntil(b"first")
         (connection,) = connections(listener)
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        writer.transport.abort()  # the server learns at once that nobody reads any more
+        writer.transport.abort()  # A reset tells the server immediately that the client has gone.
         await until(lambda: connection.transport is None)
         ends.set()
         await until(connection._task.done)

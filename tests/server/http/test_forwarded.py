@@ -17,7 +17,7 @@ from multidict import CIMultiDict
 
 
 def request(peer, *forwarded: str, certificates=(), **headers: str):
-    """As much of a request as the functions look at."""
+    """Build a fake request with only the attributes that the functions under test read."""
     pairs = [("X-Forwarded-For", value) for value in forwarded]
     return SimpleNamespace(
         headers=CIMultiDict([*pairs, *((k.replace("_", "-"), v) for k, v in headers.items())]),
@@ -41,7 +41,7 @@ NOT_AUTHORIZED = "client address not authorized for x-forwarded-for and configur
     ("peer", "proxies", "options", "headers", "expected"),
     [
         (STRANGER, [], {}, [], "192.0.2.9"),
-        (STRANGER, [], {}, ["1.2.3.4"], "192.0.2.9"),  # without proxies the header means nothing
+        (STRANGER, [], {}, ["1.2.3.4"], "192.0.2.9"),  # The header is ignored if no proxies are configured.
         (("::1", 5000, 0, 0), [], {}, [], "::1"),
         (("::ffff:192.0.2.9", 5000, 0, 0), [], {}, [], "192.0.2.9"),
         ("", [], {}, [], ""),  # a unix socket
@@ -135,7 +135,7 @@ def test_certificate_from_a_proxy(form, der):
         ("cnViYmlzaA==", ("RFC9440",)),
         (":cnViYmlzaA==:", ("RFC9440",)),
         ("Hash=11", ("ENVOY", "PEM")),
-        ("URI=a" + " " * 500_000 + '"', ("ENVOY", "PEM")),  # the time must not grow with the square of the length
+        ("URI=a" + " " * 500_000 + '"', ("ENVOY", "PEM")),  # Parsing must not take quadratic time.
         ("é", ()),
         (base64.b64encode(b"0" * (65 << 10)).decode(), ()),
     ],
@@ -147,10 +147,10 @@ def test_a_header_without_a_certificate_is_refused(value, decoders):
 
 
 def test_intermediate_certificates_from_a_proxy(der, authority):
-    """Traefik separates them with commas; others put them one after the other."""
+    """Traefik separates the certificates with commas, and other proxies concatenate them."""
     ca = ssl.PEM_cert_to_DER_cert(authority.pem.read_text())
-    plain = [base64.b64encode(each).decode() for each in (der, ca)]
-    pem = "".join(ssl.DER_cert_to_PEM_cert(each) for each in (der, ca))
+    plain = [base64.b64encode(certificate).decode() for certificate in (der, ca)]
+    pem = "".join(ssl.DER_cert_to_PEM_cert(certificate) for certificate in (der, ca))
     for value, decoders in (
         (",".join(plain), ()), (",".join(plain), ("BASE64",)), (quote(",".join(plain)), ("URL",)),
         (quote(pem), ("URL", "PEM")),
@@ -161,18 +161,20 @@ def test_intermediate_certificates_from_a_proxy(der, authority):
 
 def test_envoys_header_cannot_be_extended_by_a_subject(der):
     """Clients choose the subjects of their certificates."""
-    own, other = (quote(ssl.DER_cert_to_PEM_cert(each), safe="") for each in (der, b"0 another client"))
+    genuine, other = (
+        quote(ssl.DER_cert_to_PEM_cert(certificate), safe="") for certificate in (der, b"0 another client")
+    )
     config = listener("10.0.0.0/8", client_cert_header="Client-Cert", client_cert_decoders=("ENVOY", "PEM"))
     for subject in (f"O=x\\,Cert={other}", f"O=x\\;Cert={other}", f'O=x\\",Cert={other}'):
-        header = f'Hash=11;Cert="{own}";Subject="{subject}"'
+        header = f'Hash=11;Cert="{genuine}";Subject="{subject}"'
         assert client_certificates(request(PROXY, Client_Cert=header), config) == (der,)
     for name in ("URI=spiffe://x", "DNS=x"):  # Envoy does not quote these
-        header = f'Hash=11;Cert="{own}";{name};Cert="{other}"'
+        header = f'Hash=11;Cert="{genuine}";{name};Cert="{other}"'
         assert client_certificates(request(PROXY, Client_Cert=header), config) == (der,)
-        for more in (f'Cert="{other}"', f'Hash=22;Cert="{other}"'):
+        for injected in (f'Cert="{other}"', f'Hash=22;Cert="{other}"'):
             with pytest.raises(InvalidRequest):
-                client_certificates(request(PROXY, Client_Cert=f'Hash=11;Cert="{own}";{name},{more}'), config)
-    with pytest.raises(InvalidRequest):  # the nearest proxy names no certificate
+                client_certificates(request(PROXY, Client_Cert=f'Hash=11;Cert="{genuine}";{name},{injected}'), config)
+    with pytest.raises(InvalidRequest):  # The nearest proxy reports no certificate.
         client_certificates(request(PROXY, Client_Cert=f'Cert="{other}",Hash=11'), config)
 
 

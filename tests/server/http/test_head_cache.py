@@ -1,4 +1,4 @@
-"""Heads that come again: what they are taken for is what the parser would take them for."""
+"""The cache of request heads gives the same results as the parser."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ async def http():
 
 @pytest.fixture
 def taken(monkeypatch) -> list[bytes]:
-    """The requests that needed no parser."""
+    """Record the requests that are served from the cache without parsing."""
     taken: list[bytes] = []
     request = HeadCache.request
 
-    def noted(head_cache, data, protocol):
-        if (found := request(head_cache, data, protocol)) is not None:
+    def recording(head_cache, data, protocol):
+        if (cached := request(head_cache, data, protocol)) is not None:
             taken.append(data)
-        return found
+        return cached
 
-    monkeypatch.setattr(HeadCache, "request", noted)
+    monkeypatch.setattr(HeadCache, "request", recording)
     return taken
 
 
@@ -120,11 +120,11 @@ async def test_forgotten_headers_are_freed_immediately(http):
     for _ in range(3):
         await http.ask("GET", "/v1/kv-v1/a")
     head_cache = http.listener._server.head_cache
-    known = [weakref.ref(headers) for headers in head_cache._headers.values() if headers.heads]
-    assert known
+    references = [weakref.ref(headers) for headers in head_cache._headers.values() if headers.heads]
+    assert references
     gc.disable()
     try:
         head_cache.forget()
-        assert not [head for head in known if head() is not None]
+        assert not [head for head in references if head() is not None]
     finally:
         gc.enable()

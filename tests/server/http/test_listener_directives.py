@@ -1,4 +1,4 @@
-"""What one listener is told to refuse, bound, put on its answers and log, over real connections."""
+"""Listener directives for limits, restrictions, response headers and request logging, tested over real connections."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def nested(levels: int) -> dict:
 async def test_json_over_a_limit_is_refused_by_its_name(server):
     async with serving(server, max_json_object_entry_count=2, max_request_json_strings=20) as http:
         assert (await http.ask("POST", "/v1/kv-v1/a", {"a": 1, "b": 2})).status == 204
-        refused = await http.ask("POST", "/v1/kv-v1/a", {"a": 1, "b": 2, "c": 3})
-        assert refused.status == 400
-        assert refused.errors == [
+        rejected = await http.ask("POST", "/v1/kv-v1/a", {"a": 1, "b": 2, "c": 3})
+        assert rejected.status == 400
+        assert rejected.errors == [
             "refused JSON input due to high complexity: an object has too many entries; "
             "max_json_object_entry_count is 2 (a setting of the server's listener)"
         ]
-        refused = await http.ask("POST", "/v1/kv-v1/a", {"a": ["x"] * 20})
-        assert (refused.status, "max_request_json_strings is 20" in refused.errors[0]) == (400, True)
+        rejected = await http.ask("POST", "/v1/kv-v1/a", {"a": ["x"] * 20})
+        assert (rejected.status, "max_request_json_strings is 20" in rejected.errors[0]) == (400, True)
 
 
 @pytest.mark.advisory("HCSEC-2025-24", "CVE-2025-6203", "CVE-2025-59043")
@@ -54,7 +54,7 @@ async def test_json_as_deep_as_is_accepted_comes_back_whole(server):
         deepest = nested(499)
         assert (await http.ask("POST", "/v1/kv-v1/a", dumps({"a": deepest}))).status == 204
         assert (await http.ask("GET", "/v1/kv-v1/a")).json["data"] == {"a": deepest}
-        data = nested(499)  # one level more is the body itself
+        data = nested(499)  # The body itself adds one more level.
         assert (await http.ask("POST", "/v1/kv-v2/data/a", dumps({"data": data}))).status == 200
         assert (await http.ask("GET", "/v1/kv-v2/data/a")).json["data"]["data"] == data
         assert (await http.ask("GET", "/v1/kv-v2/subkeys/a")).status == 200
@@ -63,15 +63,15 @@ async def test_json_as_deep_as_is_accepted_comes_back_whole(server):
         wrapped = await http.ask("GET", "/v1/kv-v2/data/a", x_vault_wrap_ttl="60")
         token = wrapped.json["wrap_info"]["token"]
         assert (await http.ask("POST", "/v1/sys/wrapping/unwrap", token=token)).json["data"]["data"] == data
-        refused = await http.ask("POST", "/v1/kv-v1/a", dumps({"a": nested(500)}))
-        assert (refused.status, "max_json_depth is 500" in refused.errors[0]) == (400, True)
+        rejected = await http.ask("POST", "/v1/kv-v1/a", dumps({"a": nested(500)}))
+        assert (rejected.status, "max_json_depth is 500" in rejected.errors[0]) == (400, True)
 
 
 async def test_a_listener_may_insist_on_the_header_that_browsers_do_not_send(server):
     async with serving(server, require_request_header=True) as http:
-        for given in (None, "True", "false"):
-            refused = await http.ask("GET", "/v1/sys/health", x_vault_request=given)
-            assert (refused.status, refused.errors) == (412, ['missing "X-Vault-Request" header'])
+        for value in (None, "True", "false"):
+            rejected = await http.ask("GET", "/v1/sys/health", x_vault_request=value)
+            assert (rejected.status, rejected.errors) == (412, ['missing "X-Vault-Request" header'])
         assert (await http.ask("GET", "/v1/sys/health", x_vault_request="true")).status == 200
 
 
@@ -93,8 +93,8 @@ async def test_metrics_can_have_another_path_where_nothing_else_is_served(server
 
 async def test_a_listener_without_metrics(server):
     async with serving(server, disallow_metrics=True) as http:
-        refused = await http.ask("GET", "/v1/sys/metrics")
-        assert (refused.status, refused.errors) == (403, ["metrics endpoint is disabled for this listener"])
+        rejected = await http.ask("GET", "/v1/sys/metrics")
+        assert (rejected.status, rejected.errors) == (403, ["metrics endpoint is disabled for this listener"])
         assert (await http.ask("GET", "/v1/sys/mounts")).status == 200
 
 
@@ -118,7 +118,7 @@ async def test_a_trailing_slash_does_not_bypass_the_settings_of_a_listener(serve
 
 
 class HeldStore(InmemStore):
-    """Commits land once ``released`` is set. ``holds``: set when one waits for this."""
+    """A store whose commits block until ``released`` is set. ``holds`` is set while a commit is blocked."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -141,30 +141,30 @@ class HeldStore(InmemStore):
         return later()
 
 
-async def status(http: Client, wanted: int, verb: str, path: str, body: object = None) -> None:
-    """Ask until the answer has the status."""
+async def status(http: Client, expected: int, verb: str, path: str, body: object = None) -> None:
+    """Repeat a request until it returns the status ``expected``."""
     async with asyncio.timeout(60):
-        while (await http.ask(verb, path, body)).status != wanted:  # noqa: ASYNC110
+        while (await http.ask(verb, path, body)).status != expected:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
 
-LIMIT = 60.0  # seconds that requests may take in these tests, which do not last that long
+LIMIT = 60.0  # The max_request_duration in seconds. The tests simulate exceeding it.
 TOO_LONG = "the request took longer than max_request_duration, 60 seconds, and was stopped"
 
 
 def pass_time(http: Client, seconds: float) -> None:
-    """Have the listener find that it is later than it is."""
-    for each in tuple(http.listener._server.connections):
-        each.expire(asyncio.get_running_loop().time() + seconds, http.listener.config)
+    """Run the connection timeouts as if ``seconds`` had passed."""
+    for connection in tuple(http.listener._server.connections):
+        connection.expire(asyncio.get_running_loop().time() + seconds, http.listener.config)
 
 
 async def overdue(http: Client, begun: asyncio.Event, verb: str, path: str, body: object = None) -> Answer:
-    """The answer to a request that has ``begun``, and then takes too long."""
-    asking = asyncio.create_task(http.ask(verb, path, body))
+    """Send a request, make it time out once ``begun`` is set, and return its response."""
+    pending = asyncio.create_task(http.ask(verb, path, body))
     async with asyncio.timeout(60):
         await begun.wait()
     pass_time(http, LIMIT + 1)
-    return await asking
+    return await pending
 
 
 @pytest.fixture
@@ -190,9 +190,9 @@ async def test_a_request_that_takes_too_long_is_stopped_and_answered(server, mon
     async with serving(server, max_request_duration=LIMIT) as http:
         with monkeypatch.context() as patch:
             patch.setattr(server.core, "handle", endless)
-            answer = await overdue(http, begun, "GET", "/v1/kv-v1/a")
-        assert (answer.status, answer.headers["connection"], stopped) == (503, "close", ["kv-v1/a"])
-        assert answer.errors[0].startswith(TOO_LONG)
+            response = await overdue(http, begun, "GET", "/v1/kv-v1/a")
+        assert (response.status, response.headers["connection"], stopped) == (503, "close", ["kv-v1/a"])
+        assert response.errors[0].startswith(TOO_LONG)
         assert (await http.ask("GET", "/v1/sys/health")).status == 200
 
 
@@ -205,7 +205,7 @@ async def test_the_limit_is_looked_at_by_itself(server, monkeypatch):
 async def test_a_snapshot_takes_as_long_as_there_is_data(server, monkeypatch):
     async def slow(incoming):
         pass_time(http, LIMIT + 1)
-        await asyncio.sleep(0)  # where it would be stopped
+        await asyncio.sleep(0)  # The request would be cancelled here.
         return Response()
 
     async with serving(server, max_request_duration=LIMIT) as http:
@@ -236,8 +236,8 @@ async def test_a_commit_continues_after_the_time_limit_of_its_request(held):
     server, store = held
     async with serving(server, max_request_duration=LIMIT) as http:
         store.hold()
-        answer = await overdue(http, store.holds, "POST", "/v1/kv-v1/a", {"b": "c"})
-        assert answer.errors[0].startswith(TOO_LONG)
+        response = await overdue(http, store.holds, "POST", "/v1/kv-v1/a", {"b": "c"})
+        assert response.errors[0].startswith(TOO_LONG)
         store.released.set()
         assert (await http.ask("GET", "/v1/kv-v1/a")).json["data"] == {"b": "c"}
 
@@ -245,13 +245,14 @@ async def test_a_commit_continues_after_the_time_limit_of_its_request(held):
 async def test_a_mount_is_made_or_unmade_whole_though_the_answer_says_that_it_took_too_long(held):
     server, store = held
     async with serving(server, max_request_duration=LIMIT) as http:
-        for body, verb, shown in (({"type": "kv"}, "POST", 200), (None, "DELETE", 400)):
+        for body, verb, expected in (({"type": "kv"}, "POST", 200), (None, "DELETE", 400)):
             store.hold()
-            answer = await overdue(http, store.holds, verb, "/v1/sys/mounts/new", body)
-            assert answer.errors[0].startswith(TOO_LONG)
+            response = await overdue(http, store.holds, verb, "/v1/sys/mounts/new", body)
+            assert response.errors[0].startswith(TOO_LONG)
             store.released.set()
-            await status(http, shown, "GET", "/v1/sys/mounts/new")
-        await status(http, 204, "POST", "/v1/sys/mounts/new", {"type": "kv"})  # the path is free: it was purged
+            await status(http, expected, "GET", "/v1/sys/mounts/new")
+        # The path is free again, so the mount was purged.
+        await status(http, 204, "POST", "/v1/sys/mounts/new", {"type": "kv"})
 
 
 async def test_sealing_goes_on_to_its_end(held, monkeypatch):
@@ -267,8 +268,8 @@ async def test_sealing_goes_on_to_its_end(held, monkeypatch):
 
     monkeypatch.setattr(server.tenant, "close", slow_close)
     async with serving(server, max_request_duration=LIMIT) as http:
-        answer = await overdue(http, begun, "POST", "/v1/sys/seal")
-        assert answer.errors[0].startswith(TOO_LONG)
+        response = await overdue(http, begun, "POST", "/v1/sys/seal")
+        assert response.errors[0].startswith(TOO_LONG)
         go_on.set()
         async with asyncio.timeout(60):
             await closed.wait()
@@ -291,7 +292,7 @@ async def test_completed_requests_can_be_logged(server, caplog):
     server.core.config = replace(server.core.config, log_requests_level="info")
     caplog.set_level("INFO", "caveau.server.access")
     async with serving(server) as http:
-        answer = await http.ask("LIST", "/v1/kv-v1/a?after=hunter", token=server.root)
+        response = await http.ask("LIST", "/v1/kv-v1/a?after=hunter", token=server.root)
         await http.ask("POST", "/v1/kv-v1/b", {"password": "hunter"})
         await http.ask("GET", f"/v1/auth/token/lookup/{server.root}")
         caplog.set_level("WARNING", "caveau.server.access")
@@ -300,7 +301,7 @@ async def test_completed_requests_can_be_logged(server, caplog):
     assert len(lines) == 3
     assert re.search(
         r"\[INFO\]  access: completed_request: request_id=[0-9a-f-]{36} request_method=LIST request_path=/v1/kv-v1/a "
-        rf"status_code={answer.status} duration=[0-9.]+ms client_address=127\.0\.0\.1$",
+        rf"status_code={response.status} duration=[0-9.]+ms client_address=127\.0\.0\.1$",
         lines[0],
     )
     assert not [line for line in lines if "hunter" in line or server.root in line]
@@ -310,8 +311,8 @@ async def test_the_logged_id_is_the_one_in_the_answer(server, caplog):
     server.core.config = replace(server.core.config, log_requests_level="info")
     caplog.set_level("INFO", "caveau.server.access")
     async with serving(server) as http:
-        answer = await http.ask("GET", "/v1/sys/mounts")
-    assert caplog.records[-1].values["request_id"] == answer.json["request_id"]
+        response = await http.ask("GET", "/v1/sys/mounts")
+    assert caplog.records[-1].values["request_id"] == response.json["request_id"]
 
 
 async def test_requests_are_not_logged_unless_asked_for(server, caplog):

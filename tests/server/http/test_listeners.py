@@ -50,7 +50,7 @@ def server_pair(authority):
 
 @pytest.fixture
 def tls(server_pair):
-    """The configuration of a TLS listener."""
+    """Return a factory for the configuration of a TLS listener."""
     files = {"tls_cert_file": str(server_pair.cert), "tls_key_file": str(server_pair.key)}
     return functools.partial(ListenerConfig, address="127.0.0.1:0", origin="f:1", **files)
 
@@ -100,10 +100,10 @@ async def test_address_in_use_says_so():
     [(errno.EACCES, "CAP_NET_BIND_SERVICE"), (errno.EADDRNOTAVAIL, "this machine has no such address")],
 )
 def test_an_address_that_cannot_be_used_says_why(monkeypatch, number, reason):
-    def refuse(*_, **__):
+    def fail(*_, **__):
         raise OSError(number, "as the system says it (while attempting to bind)")
 
-    monkeypatch.setattr(socket, "create_server", refuse)
+    monkeypatch.setattr(socket, "create_server", fail)
     assert bound(plain()).endswith(reason)
 
 
@@ -112,7 +112,7 @@ async def test_connection_limit(caplog):
     async with serving(plain(max_connections=1)) as listener:
         _, first = await dial(listener)
         first.write(GET)
-        with contextlib.suppress(ConnectionResetError):  # which is what a client sees that has sent its request already
+        with contextlib.suppress(ConnectionResetError):  # A client that has already sent its request sees a reset.
             assert await exchange(listener, GET) == b""
         assert "connection refused" in caplog.text
         first.close()
@@ -147,14 +147,14 @@ async def test_stop_finishes_requests_in_progress():
 
     listener = await bind(plain())
     await listener.serve(slow)
-    answer = asyncio.create_task(exchange(listener, GET))
+    response = asyncio.create_task(exchange(listener, GET))
     idle_reader, idle = await dial(listener)
     await started.wait()
     stopping = asyncio.create_task(listener.stop(60))
-    assert await asyncio.wait_for(idle_reader.read(), 30) == b""  # idle ones go at once
+    assert await asyncio.wait_for(idle_reader.read(), 30) == b""  # Idle connections are closed immediately.
     assert not stopping.done()
     release.set()
-    assert (await answer).startswith(b"HTTP/1.1 200")
+    assert (await response).startswith(b"HTTP/1.1 200")
     await stopping
     idle.close()
     with pytest.raises(OSError, match=r"refused|Connect call failed"):
@@ -168,10 +168,10 @@ async def test_stop_is_bounded():
 
     listener = await bind(plain())
     await listener.serve(stuck)
-    answer = asyncio.create_task(exchange(listener, GET))
+    response = asyncio.create_task(exchange(listener, GET))
     await until(lambda: [*listener.under_way(0)])
     await asyncio.wait_for(listener.stop(0.05), 60)
-    assert await answer == b""
+    assert await response == b""
 
 
 # TLS
@@ -253,9 +253,9 @@ async def test_insecure_cipher_suites_are_left_out_with_a_warning(authority, tls
 @both_loops
 async def test_plain_http_to_a_tls_listener_gets_a_clear_error(authority, tls):
     async with serving(tls()) as listener:
-        answer = await exchange(listener, GET + b"x" * 2000)
-        assert answer.startswith(b"HTTP/1.0 400 Bad Request")
-        assert answer.endswith(b"Client sent an HTTP request to an HTTPS server.\n")
+        response = await exchange(listener, GET + b"x" * 2000)
+        assert response.startswith(b"HTTP/1.0 400 Bad Request")
+        assert response.endswith(b"Client sent an HTTP request to an HTTPS server.\n")
 
 
 @both_loops
@@ -265,11 +265,12 @@ async def test_silence_and_noise_on_a_tls_listener(authority, tls):
         assert await exchange(listener, b"\x16") == b""
         with contextlib.suppress(ConnectionError):
             assert await exchange(listener, b"\x00\x01") == b""
-        answer = b""
+        response = b""
         async with asyncio.timeout(60):
-            while not answer.startswith(b"HTTP/1.1 200"):  # on a busy machine, a handshake can take longer than allowed
+            # on a busy machine, a handshake can take longer than allowed
+            while not response.startswith(b"HTTP/1.1 200"):
                 with contextlib.suppress(OSError):
-                    answer = await ask(listener, client_context(authority))
+                    response = await ask(listener, client_context(authority))
         assert not listener._handshakes
 
 
@@ -281,9 +282,9 @@ async def test_the_log_says_whose_handshake_failed_and_why(tls, caplog):
         writer.write(b"\x16\x03\x01")
         writer.close()
         await until(lambda: "handshake" in caplog.text)
-    (told,) = (message for message in caplog.messages if "handshake" in message)
-    assert told.startswith("TLS handshake with 127.0.0.1 failed: ")
-    assert not told.endswith(": ")
+    (logged,) = (message for message in caplog.messages if "handshake" in message)
+    assert logged.startswith("TLS handshake with 127.0.0.1 failed: ")
+    assert not logged.endswith(": ")
 
 
 @both_loops
@@ -292,7 +293,7 @@ async def test_reload_changes_new_connections_and_keeps_old_ones(authority, tls)
     async with serving(config) as listener:
         reader, old = await dial(listener, client_context(authority))
         first = peer_serial(old)
-        second = (await asyncio.to_thread(authority.issue, "server")).serial  # over the same files
+        second = (await asyncio.to_thread(authority.issue, "server")).serial  # Overwrites the listener's files.
         await listener.reload()
         _, new = await dial(listener, client_context(authority))
         assert peer_serial(new) == second != first
@@ -312,7 +313,7 @@ async def test_a_certificate_that_another_program_renews_is_used_without_a_signa
         await asyncio.to_thread(server_pair.cert.write_text, "rubbish")
         await until(lambda: "keeps its old certificate" in caplog.text)
         assert (await ask(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
-        newer = (await asyncio.to_thread(authority.issue, "server")).serial  # over the same files
+        newer = (await asyncio.to_thread(authority.issue, "server")).serial  # Overwrites the listener's files.
         await renewed.wait()
         _, connection = await dial(listener, client_context(authority))
         assert peer_serial(connection) == newer
@@ -335,7 +336,7 @@ async def test_a_slow_reload_does_not_bring_back_the_old_certificate(authority, 
         first = asyncio.create_task(listener.reload())
         await asyncio.to_thread(reading.wait)
         monkeypatch.setattr(listeners, "server_context", real)
-        newer = (await asyncio.to_thread(authority.issue, "server")).serial  # over the same files
+        newer = (await asyncio.to_thread(authority.issue, "server")).serial  # Overwrites the listener's files.
         await listener.reload()
         may_end.set()
         await first
@@ -376,7 +377,7 @@ async def test_a_renewal_does_not_undo_a_reload_in_progress(authority, tls):
 
 
 async def test_a_reload_keeps_headers_that_change_meanwhile(tls, monkeypatch):
-    """Worker processes get them from the listener's configuration."""
+    """Worker processes read the headers from the listener's configuration."""
     real, headers = listeners.server_context, {"default": {"X-Own": ["new"]}}
     async with serving(tls()) as listener:
 
@@ -441,7 +442,8 @@ async def test_client_certificates_required(authority, tls, ann, eve):
 @both_loops
 async def test_client_certificates_that_nobody_verifies_are_passed_to_the_auth_method(authority, tls, ann, eve):
     async with serving(tls(), _who) as listener:
-        assert (await ask(listener, client_context(authority, ann))).endswith(b"nobody")  # and no browser asks its user
+        # No certificate is requested, so browsers do not prompt.
+        assert (await ask(listener, client_context(authority, ann))).endswith(b"nobody")
         listener.ask_for_certificates()
         for pair, name in ((ann, b"ann"), (eve, b"eve"), (None, b"nobody")):
             assert (await ask(listener, client_context(authority, pair))).endswith(name)
@@ -449,12 +451,15 @@ async def test_client_certificates_that_nobody_verifies_are_passed_to_the_auth_m
 
 @pytest.fixture
 def forged(ann, eve, tmp_path):
-    """The certificate of ann with a key that claims to be hers, but signs as eve."""
+    """Return a PEM file with ann's certificate and a key that has ann's public key but eve's private key."""
     keys = [serialization.load_pem_private_key(pair.key.read_bytes(), None) for pair in (ann, eve)]
-    hers, own = (each.public_key().public_bytes(X962, serialization.PublicFormat.UncompressedPoint) for each in keys)
+    ann_public, eve_public = (
+        private_key.public_key().public_bytes(X962, serialization.PublicFormat.UncompressedPoint)
+        for private_key in keys
+    )
     key = keys[1].private_bytes(DER, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption())
-    assert own in key
-    pem = ssl.DER_cert_to_PEM_cert(key.replace(own, hers)).replace("CERTIFICATE", "EC PRIVATE KEY")
+    assert eve_public in key
+    pem = ssl.DER_cert_to_PEM_cert(key.replace(eve_public, ann_public)).replace("CERTIFICATE", "EC PRIVATE KEY")
     (tmp_path / "forged.pem").write_text(ann.cert.read_text() + pem)
     return tmp_path / "forged.pem"
 
@@ -497,7 +502,7 @@ async def test_large_bodies_where_clients_are_asked(authority, tls, ann):
 
 @both_loops
 async def test_a_client_that_sends_single_bytes_where_clients_are_asked(authority, tls, ann):
-    """Its TLS records arrive in parts, and several requests in one."""
+    """TLS records arrive in fragments, and several requests arrive together."""
     async with serving(tls(tls_client_ca_file=str(authority.pem)), _who) as listener:
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         client = client_context(authority, ann).wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
@@ -516,15 +521,15 @@ async def test_a_client_that_sends_single_bytes_where_clients_are_asked(authorit
         await talk(client.do_handshake)
         client.write(GET)
         client.write(GET)
-        answers = b""
-        while answers.count(b"ann") < 2:
-            answers += await talk(client.read, 1 << 16)
+        responses = b""
+        while responses.count(b"ann") < 2:
+            responses += await talk(client.read, 1 << 16)
         writer.close()
 
 
 @both_loops
 async def test_an_intermediate_ca_is_enough_to_verify_client_certificates(tls, authority, ann):
-    """Here the certificate itself; an intermediate CA without its root is the same to OpenSSL."""
+    """The test trusts the leaf certificate itself, which OpenSSL treats like an intermediate CA without its root."""
     config = tls(tls_client_ca_file=str(ann.cert), tls_require_and_verify_client_cert=True)
     async with serving(config, _who) as listener:
         assert (await ask(listener, client_context(authority, ann))).endswith(b"ann")
@@ -542,6 +547,7 @@ async def _echo(request: HttpRequest) -> Answer:
 
 
 async def _who(request: HttpRequest) -> Answer:
+    """Respond with the common name of the client certificate, or with ``nobody``."""
     der = next(iter(request.protocol.certificates), None)
     if der is None:
         return Answer(200, b"nobody")
@@ -550,6 +556,7 @@ async def _who(request: HttpRequest) -> Answer:
 
 
 def bound(config: ListenerConfig) -> str:
+    """Bind a listener that must fail to bind, and return the error message."""
     with pytest.raises(ConfigError) as error:
         Listener(config).bind()
     return str(error.value)
@@ -571,12 +578,12 @@ def test_wrong_tls_files_say_what_is_wrong(authority, tmp_path):
     assert f"is not the key of the certificate in {good.cert}" in bound(config(key=other.key))
     assert "is encrypted; give a key without a passphrase" in bound(config(locked.cert, locked.key))
     assert "holds no PEM certificates" in bound(config(tls_client_ca_file=str(good.key)))
-    pem, spoilt = good.cert.read_text().strip(), tmp_path / "spoilt.pem"
+    pem, damaged = good.cert.read_text().strip(), tmp_path / "spoilt.pem"
     for content, reason in (((pem + pem).encode(), "lacks a line break"), (pem.encode("utf-16"), "save it as UTF-8")):
-        spoilt.write_bytes(content)
-        assert f"({spoilt} " in (said := bound(config(cert=spoilt)))
-        assert reason in said
-        assert reason in bound(config(tls_client_ca_file=str(spoilt)))
+        damaged.write_bytes(content)
+        assert f"({damaged} " in (message := bound(config(cert=damaged)))
+        assert reason in message
+        assert reason in bound(config(tls_client_ca_file=str(damaged)))
     insecure = ("TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",)
     assert "all of these are insecure" in bound(config(tls_cipher_suites=insecure))
     assert "TLS_NULL is not one of TLS_AES_128" in bound(config(tls_cipher_suites=("TLS_NULL",)))

@@ -1,4 +1,4 @@
-"""Engines that speak a protocol of their own, with its own bodies, errors and HEAD."""
+"""Engines that implement their own protocol, with raw bodies, custom error responses and HEAD."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ class Refused(InvalidRequest):
 
 
 class Echo(Engine):
-    """Answers with what it was sent."""
+    """An engine that echoes request bodies."""
 
     @update("echo", auth=False)
     async def echo(self, req: Request, p: NoParams) -> Response:
-        """Answer with the body, or refuse an empty one."""
+        """Return the request body, or reject the request if the body is empty."""
         req.storage.put("last", req.body)
         if not req.body:
             raise Refused
@@ -28,7 +28,7 @@ class Echo(Engine):
     @head("echo", auth=False)
     @read("echo", auth=False)
     async def last(self, req: Request, p: NoParams) -> Response:
-        """Tell whether it was HEAD that asked."""
+        """Return the last body in a header, with status 200 for HEAD and 204 for GET."""
         last = await req.storage.get("last")
         return Response(status=200 if req.op == "header" else 204, headers={"X-Last": str(last)})
 
@@ -42,12 +42,12 @@ async def http(server):
 
 
 async def test_bodies_errors_and_head(http):
-    answer = await http.ask("POST", "/v1/echo/echo", b"0\x82\xff{", token="", content_type="application/ocsp-request")
-    assert (answer.status, answer.body) == (200, b"0\x82\xff{")
-    assert answer.headers["content-type"] == "application/ocsp-response"
-    answer = await http.ask("POST", "/v1/echo/echo", b"", token="")
-    assert (answer.status, answer.body, answer.headers["x-cup"]) == (418, b"teapot", "1")
-    for verb, status in (("GET", 204), ("HEAD", 200)):  # of what was refused nothing is stored
-        answer = await http.ask(verb, "/v1/echo/echo", token="")
-        assert (answer.status, answer.headers["x-last"]) == (status, str(b"0\x82\xff{"))
+    response = await http.ask("POST", "/v1/echo/echo", b"0\x82\xff{", token="", content_type="application/ocsp-request")
+    assert (response.status, response.body) == (200, b"0\x82\xff{")
+    assert response.headers["content-type"] == "application/ocsp-response"
+    response = await http.ask("POST", "/v1/echo/echo", b"", token="")
+    assert (response.status, response.body, response.headers["x-cup"]) == (418, b"teapot", "1")
+    for verb, status in (("GET", 204), ("HEAD", 200)):  # The rejected request stored nothing.
+        response = await http.ask(verb, "/v1/echo/echo", token="")
+        assert (response.status, response.headers["x-last"]) == (status, str(b"0\x82\xff{"))
     assert (await http.ask("POST", "/v1/echo/echo", b"0\x82", token="")).errors[0].startswith("failed to decode JSON")

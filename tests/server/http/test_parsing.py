@@ -1,4 +1,4 @@
-"""Requests as clients write them, on the wire: which are taken for what, and which are refused (RFC 9112)."""
+"""Parsing of raw HTTP requests: which are accepted and how they are read, and which are rejected (RFC 9112)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from caveau.tests.server.sockets import both_loops, exchange, plain, serving
 
 
 async def understood(request: HttpRequest) -> str:
-    """Method, target and body."""
+    """Return the method, target and body of a request as one string."""
     return f"{request.method} {request.raw_path} {(await request.content.read()).decode('latin-1')}"
 
 
@@ -25,18 +25,19 @@ async def echo(request: HttpRequest) -> Answer:
 
 
 async def read(data: bytes, size: int) -> list[str]:
-    """The requests in what arrives in pieces of this size."""
+    """Feed ``data`` to the parser in pieces of ``size`` bytes, and describe the requests that it finds."""
     connection = Server(echo, plain(), 1)()
-    requests, found = RequestParser(), []
-    for at in range(0, len(data), size):
-        behind = data[at : at + size]
-        while behind:
-            request, behind = requests.feed(behind, connection)
-            found += [request] if request else []
-    return [await understood(request) for request in found]
+    parser, parsed = RequestParser(), []
+    for offset in range(0, len(data), size):
+        rest = data[offset : offset + size]
+        while rest:
+            request, rest = parser.feed(rest, connection)
+            parsed += [request] if request else []
+    return [await understood(request) for request in parsed]
 
 
 def lines(text: str) -> bytes:
+    """Encode ``text`` with CRLF line endings."""
     return text.replace("\n", "\r\n").encode("latin-1")
 
 
@@ -69,7 +70,7 @@ LAST = lines("GET /last HTTP/1.1\nHost: h\nConnection: close\n\n")
     ],
 )  # fmt: skip
 async def test_taken(request_, expected):
-    """However a request arrives, alone or with others, it is the same, and those around it are themselves."""
+    """A request is parsed the same however it is fragmented, and does not affect its neighbours."""
     data = lines(request_) * 2 + lines("GET /last HTTP/1.1\nHost: h\n\n")
     for size in (1, 2, 7, len(data)):
         assert await read(data, size) == [expected, expected, "GET /last "]
@@ -110,14 +111,14 @@ async def test_taken(request_, expected):
 )  # fmt: skip
 @both_loops
 async def test_refused(request_, status, caplog):
-    """With a reason, after what came before was answered; nothing after it is read."""
+    """The error includes a reason and follows the response to the preceding request. Nothing after it is read."""
     first = lines("GET /first HTTP/1.1\nHost: h\n\n")
     with caplog.at_level(logging.DEBUG):
         async with serving(plain(), echo) as listener:
-            answers = await exchange(listener, first + lines(request_) + LAST)
-    before, refusal = re.split(rb"HTTP/1\.1 (?=\d)", answers)[1:]
+            responses = await exchange(listener, first + lines(request_) + LAST)
+    before, rejection = re.split(rb"HTTP/1\.1 (?=\d)", responses)[1:]
     assert before.endswith(b"GET /first ")
-    head, _, body = refusal.partition(b"\r\n\r\n")
+    head, _, body = rejection.partition(b"\r\n\r\n")
     assert head.startswith(b"%d " % status)
     assert b"Connection: close" in head
     assert b"Server: Caveau" in head

@@ -1,4 +1,4 @@
-"""Load balancers that say with the PROXY protocol who the client is."""
+"""Load balancers that pass on the client's address with the PROXY protocol."""
 
 from __future__ import annotations
 
@@ -24,6 +24,7 @@ ELSEWHERE = (ipaddress.ip_network("10.0.0.0/8"),)
 
 
 def binary(family: int, client: str, command: int = 0x21, extra: bytes = b"") -> bytes:
+    """Build a version 2 (binary) PROXY protocol header."""
     kind = socket.AF_INET6 if ":" in client else socket.AF_INET
     address = socket.inet_pton(kind, client)
     rest = address * 2 + (5000).to_bytes(2) + (8200).to_bytes(2) + extra
@@ -40,13 +41,13 @@ async def tell_client(request: HttpRequest) -> Answer:
 
 
 async def client_seen(header: bytes, **options) -> str:
-    """The address of the client for the server, or nothing if it closes the connection."""
+    """Return the client address that the server sees, or an empty string if it closes the connection."""
     async with serving(plain(**options), tell_client) as listener:
         try:
-            answer = await exchange(listener, header + GET)
-        except ConnectionResetError:  # it has closed the connection without reading everything
+            response = await exchange(listener, header + GET)
+        except ConnectionResetError:  # The server closed the connection without reading everything.
             return ""
-        return answer.rpartition(b"\r\n\r\n")[2].decode()
+        return response.rpartition(b"\r\n\r\n")[2].decode()
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Which lines are made, and which of them go to the server's own log."""
+"""Log levels determine which records are emitted, and which of those reach the server's own log."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def _levels():
 
 
 def logged(logger, level):
-    """Whether a line would go to the server's log."""
+    """Return whether a record at this level would reach the server's log."""
     record = logging.LogRecord(logger.name, level, "", 0, "text", (), None)
     return logger.isEnabledFor(level) and log_levels.OfServer().filter(record)
 

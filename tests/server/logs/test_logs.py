@@ -113,10 +113,10 @@ def test_rotation_by_size(tmp_path, keep, left):
     (tmp_path / "a-notes.log").write_text("not an archive")
     for number in range(5):
         LOG.info("line %d, which is long enough to fill the file by itself", number)
-    archives = sorted(each for each in tmp_path.iterdir() if re.fullmatch(r"a-\d+\.log", each.name))
+    archives = sorted(file for file in tmp_path.iterdir() if re.fullmatch(r"a-\d+\.log", file.name))
     assert len(archives) == left
     assert "line 4" in (tmp_path / "a.log").read_text()
-    assert all(f"line {4 - left + at}" in archive.read_text() for at, archive in enumerate(archives))
+    assert all(f"line {4 - left + index}" in archive.read_text() for index, archive in enumerate(archives))
     assert (tmp_path / "a-notes.log").exists()
 
 
@@ -132,15 +132,15 @@ def test_rotation_by_age(tmp_path, monkeypatch):
 
 
 def test_a_file_that_cannot_be_rotated_still_gets_all_lines(tmp_path, monkeypatch):
-    """For example because the server may write the file, but not its folder."""
+    """This happens if the server may write to the file, but not to its directory."""
     logs.configure(file=str(tmp_path / "a.log"), rotate_bytes=1)
 
-    def refused(path, target):
+    def deny(path, target):
         raise PermissionError(13, "Permission denied")
 
-    monkeypatch.setattr(Path, "rename", refused)
-    for each in "abc":
-        LOG.info(each)
+    monkeypatch.setattr(Path, "rename", deny)
+    for letter in "abc":
+        LOG.info(letter)
     a, problem, b, c = (tmp_path / "a.log").read_text().splitlines()
     assert [line[-1] for line in (a, b, c)] == ["a", "b", "c"]
     assert problem.endswith("cannot be rotated: Permission denied")
@@ -163,7 +163,7 @@ def test_a_file_is_rotated_later_if_no_file_can_be_opened(tmp_path, monkeypatch)
 
 
 def test_a_pipe_is_not_set_aside_and_a_link_stays(tmp_path):
-    """As ``/dev/stdout`` is both."""
+    """``/dev/stdout`` is both a link and a pipe."""
     reading, writing = os.pipe()
     out, link = tmp_path / "out.log", tmp_path / "link.log"
     out.symlink_to(f"/proc/self/fd/{writing}")

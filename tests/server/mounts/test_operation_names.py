@@ -31,7 +31,7 @@ def test_operations_have_vaults_names(table, type_, path, method, name):
     engine = plugins.load("auth" if table == "auth" else "secret", type_)
     names = operation_names(MountEntry("here/", type_, table))
     items = document(paths(engine, "", table, names=names), "1")["paths"]
-    shapes = {shape_of(each): item for each, item in items.items()}
+    shapes = {shape_of(template): item for template, item in items.items()}
     assert shapes[shape_of(f"/{path}")][method]["operationId"] == name
 
 

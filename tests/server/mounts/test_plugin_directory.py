@@ -14,9 +14,9 @@ from caveau.server.mounts.plugin_directory import PluginDirectory
 def folder(tmp_path):
     inside = tmp_path / "plugins"
     (inside / "sub").mkdir(parents=True)
-    for place in (inside, inside / "sub", tmp_path):
-        (place / "program").write_text("")
-        (place / "program").chmod(0o700)
+    for location in (inside, inside / "sub", tmp_path):
+        (location / "program").write_text("")
+        (location / "program").chmod(0o700)
     (inside / "link").symlink_to("program")
     (inside / "outwards").symlink_to("../program")
     (inside / "downwards").symlink_to("sub/program")
@@ -26,13 +26,13 @@ def folder(tmp_path):
 
 
 def test_programs_in_the_directory(folder):
-    for place in (folder, folder.parent / "linked"):
-        directory = PluginDirectory(str(place))
+    for location in (folder, folder.parent / "linked"):
+        directory = PluginDirectory(str(location))
         for command in ("program", "./program", "/program", "link"):
             assert directory.find(command) == folder / "program"
     listed = Listed("auth", "x", {"v1.0.0": Registered("program", "ab", ("-a",), ("B=c",))})
-    found = PluginDirectory(str(folder)).program(listed, "v1.0.0")
-    assert (found.path, found.args, found.environment) == (str(folder / "program"), ("-a",), ("B=c",))
+    plugin = PluginDirectory(str(folder)).program(listed, "v1.0.0")
+    assert (plugin.path, plugin.args, plugin.environment) == (str(folder / "program"), ("-a",), ("B=c",))
 
 
 @pytest.mark.advisory("CVE-2026-105816")

@@ -1,4 +1,4 @@
-"""Versions of registered plugins: what is one, and which is the latest."""
+"""Validation, normalization and ordering of plugin versions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""The data of removed mounts and namespaces: out of reach at once, and deleted whatever happens in between."""
+"""The data of removed mounts and namespaces becomes inaccessible immediately, and is deleted despite any
+interruption.
+"""
 
 from __future__ import annotations
 
@@ -26,19 +28,19 @@ def _small_steps(monkeypatch):
 
 @pytest.fixture
 def may_go_on(monkeypatch) -> asyncio.Event:
-    """Nothing is deleted in the background before this is set."""
+    """Return an event that blocks background deletion until it is set."""
     event, delete_all = asyncio.Event(), Deletions._delete_all
 
-    async def held(deletions: Deletions) -> None:
+    async def blocked(deletions: Deletions) -> None:
         await event.wait()
         await delete_all(deletions)
 
-    monkeypatch.setattr(Deletions, "_delete_all", held)
+    monkeypatch.setattr(Deletions, "_delete_all", blocked)
     return event
 
 
 async def fill(server: Server, **call) -> str:
-    """Write secrets at several depths. Returns the folder with the mount's data."""
+    """Write secrets at several depths, and return the storage prefix of the mount."""
     for number in range(COUNT):
         await server.call("update", f"kv-v2/data/{'d/' * (number % 4)}{number}", {"data": {"v": number}}, **call)
     mount = server.tenant.router.get("kv-v2/")
@@ -46,30 +48,31 @@ async def fill(server: Server, **call) -> str:
     return mount.prefix
 
 
-async def stored(server: Server, folder: str) -> int:
-    return len(await server.tenant.store.keys(folder, "", 10 * COUNT))
+async def stored(server: Server, prefix: str) -> int:
+    """Return the number of keys stored under ``prefix``."""
+    return len(await server.tenant.store.keys(prefix, "", 10 * COUNT))
 
 
 async def finished(server: Server) -> None:
-    """Wait until all data of former mounts and namespaces is deleted."""
+    """Wait until all data of removed mounts and namespaces has been deleted."""
     tenant = server.tenant
     while tenant.namespaces._deletions or await tenant.namespaces.deletions.all(tenant.store):  # noqa: ASYNC110
         await asyncio.sleep(0)
 
 
 async def test_the_path_of_a_large_mount_can_be_used_again_at_once(server):
-    folder = await fill(server)
-    answer = await server.call("delete", "sys/mounts/kv-v2")
-    assert "The server deletes its data" in answer.warnings[0]
-    assert await stored(server, folder)
-    [shown] = (await server.call("list", "sys/deletions")).data["key_info"].values()
-    assert (shown["path"], shown["type"]) == ("kv-v2/", "kv")
+    prefix = await fill(server)
+    response = await server.call("delete", "sys/mounts/kv-v2")
+    assert "The server deletes its data" in response.warnings[0]
+    assert await stored(server, prefix)
+    [deletion] = (await server.call("list", "sys/deletions")).data["key_info"].values()
+    assert (deletion["path"], deletion["type"]) == ("kv-v2/", "kv")
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"})
     with pytest.raises(NotFound):
         await server.call("list", "kv-v2/metadata")
     await put(server, "0", "new")
     await finished(server)
-    assert not await stored(server, folder)
+    assert not await stored(server, prefix)
     assert await value(server, "0") == "new"
     with pytest.raises(NotFound):
         await server.call("list", "sys/deletions")
@@ -81,8 +84,8 @@ async def test_a_namespace_sees_only_its_own_deletions(server):
         await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"}, namespace=f"{name}/")
     await fill(server, namespace="a/")
     await server.call("delete", "sys/mounts/kv-v2", namespace="a/")
-    [shown] = (await server.call("list", "sys/deletions", namespace="a/")).data["key_info"].values()
-    assert shown["path"] == "a/kv-v2/"
+    [deletion] = (await server.call("list", "sys/deletions", namespace="a/")).data["key_info"].values()
+    assert deletion["path"] == "a/kv-v2/"
     with pytest.raises(NotFound):
         await server.call("list", "sys/deletions", namespace="b/")
 
@@ -90,51 +93,51 @@ async def test_a_namespace_sees_only_its_own_deletions(server):
 @pytest.mark.parametrize("kind", KINDS)
 async def test_a_deletion_goes_on_after_a_seal_and_after_a_restore(kind: str, tmp_path: Path, may_go_on):
     async with on_disk(kind, tmp_path / "data") as server:
-        folder = await fill(server)
+        prefix = await fill(server)
         whole = await save(server)
         await server.call("delete", "sys/mounts/kv-v2")
         half = await save(server)
         await server.seal()
         await server.unseal()
-        assert await stored(server, folder)
+        assert await stored(server, prefix)
         may_go_on.set()
         await finished(server)
-        assert not await stored(server, folder)
+        assert not await stored(server, prefix)
 
         may_go_on.clear()
         await restore(server, half)
-        assert await stored(server, folder)
+        assert await stored(server, prefix)
         may_go_on.set()
         await finished(server)
-        assert not await stored(server, folder)
+        assert not await stored(server, prefix)
 
         await restore(server, half)
-        await restore(server, whole)  # while the data is being deleted
+        await restore(server, whole)  # This restore happens while the data is being deleted.
         await finished(server)
         assert (await server.call("read", "kv-v2/data/0")).data
-        assert await stored(server, folder) >= 2 * COUNT
+        assert await stored(server, prefix) >= 2 * COUNT
 
 
 async def test_the_next_active_node_goes_on(may_go_on):
     async with cluster() as two:
         first, second = two.nodes
-        folder = await fill(first)
+        prefix = await fill(first)
         await first.call("delete", "sys/mounts/kv-v2")
         two.lead(1)
         await two.settled()
-        assert await stored(second, folder)
+        assert await stored(second, prefix)
         may_go_on.set()
         await finished(second)
-        assert not await stored(second, folder)
+        assert not await stored(second, prefix)
 
 
 async def test_a_deletion_that_fails_is_tried_again(server, monkeypatch, caplog):
     monkeypatch.setattr(deletions, "_AGAIN_SECONDS", 0.0)
-    folder = await fill(server)
-    commit, left = server.store.commit, iter(range(4))
+    prefix = await fill(server)
+    commit, failures = server.store.commit, iter(range(4))
 
     def failing(batch):
-        if not any(key.startswith(folder) for key in batch) or next(left, None) is None:
+        if not any(key.startswith(prefix) for key in batch) or next(failures, None) is None:
             return commit(batch)
         raise StoreError("the disk is full")
 
@@ -142,13 +145,13 @@ async def test_a_deletion_that_fails_is_tried_again(server, monkeypatch, caplog)
     assert (await server.call("delete", "sys/mounts/kv-v2")).warnings
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"})
     await finished(server)
-    assert not await stored(server, folder)
+    assert not await stored(server, prefix)
     assert "the disk is full" in caplog.text
 
 
 @pytest.mark.parametrize("kind", ["inmem", *KINDS])
 async def test_others_hardly_wait_for_the_deletion_of_a_large_mount(kind: str, tmp_path: Path, monkeypatch):
-    """It took a quarter of a second with as many secrets."""
+    """Regression test: deleting this many secrets used to block the event loop for a quarter of a second."""
     monkeypatch.undo()
     async with on_disk(kind, tmp_path / "data") as server:
         mount = server.tenant.router.get("kv-v2/")

@@ -16,7 +16,9 @@ EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "patch", "d
 
 @pytest.fixture
 async def server():
-    """The namespaces ``a`` and ``b``. Each has a secret, and the policy ``own`` that allows everything in it."""
+    """Yield a server with the namespaces ``a`` and ``b``. Each has a secret, and a policy ``own`` that allows
+    everything in it.
+    """
     server = await Server().start()
     for name in "ab":
         await server.call("update", f"sys/namespaces/{name}")
@@ -75,16 +77,17 @@ async def test_a_reserved_name_does_not_refer_to_another_namespace(server, name)
         with contextlib.suppress(CaveauError):
             body = {"custom_metadata": {"changed": "yes"}}
             response = await server.call(operation, f"a/sys/namespaces/{path}", body, attacker)
-            shown = (response.data or {}).get("path")
-            assert shown is None or re.fullmatch("a/[^/]+/", shown)  # at most a new child
+            returned_path = (response.data or {}).get("path")
+            # At most, a new child namespace was created.
+            assert returned_path is None or re.fullmatch("a/[^/]+/", returned_path)
     assert (await server.call("list", "sys/namespaces")).data == before
-    for owner in "ab":  # neither locked nor deleted
+    for owner in "ab":  # Neither namespace was locked or deleted.
         assert (await server.call("read", f"{owner}/kv/secret")).data
 
 
 @pytest.mark.advisory("CVE-2026-105820")
 async def test_the_name_of_a_policy_does_not_refer_to_another_namespace(server):
-    await server.call("read", "b/kv/secret", token=await token_in(server, "b"))  # its policy is cached now
+    await server.call("read", "b/kv/secret", token=await token_in(server, "b"))  # This caches the policy of ``b``.
     other = (await tenant_at(server, "b/")).namespace
     (stored,) = [key for key in await server.keys_stored(other.prefix) if key.endswith("/own")]
     attacker = await token_in(server, "a")

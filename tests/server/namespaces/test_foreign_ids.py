@@ -1,9 +1,9 @@
-"""Whoever administers a namespace neither learns nor changes anything in others, even if they know all ids there.
+"""A namespace administrator can neither read nor change anything in other namespaces, even with all of their IDs.
 
-Random requests to every route of the namespace have ids, names and tokens of its parent, a sibling and a child. All
-names and values have a mark of their namespace, so that one can find out what an answer shows.
+The test sends random requests to every route of the namespace, using IDs, names and tokens of its parent, a sibling and
+a child. All names and values contain a marker for their namespace, so that leaks can be found in responses.
 
-``CAVEAU_GATE_REQUESTS`` is the number of requests, and ``CAVEAU_SEED`` their seed.
+``CAVEAU_GATE_REQUESTS`` sets the number of requests, and ``CAVEAU_SEED`` the random seed.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ SEED = int(os.environ.get("CAVEAU_SEED", "1"))
 OWN, OTHERS = "own/", ("", "own/child/", "sibling/")
 ENGINES = ("auth/approle", "auth/userpass", "mounts/kv", "mounts/kv-v2", "mounts/transit")
 EVERYTHING = '["create", "read", "update", "patch", "delete", "list", "scan", "sudo"]'
-# Streams that do not end, and what would stop the test: a lock on the namespace
+# Endless streams, and the namespace lock, which would block the rest of the test.
 LEFT_OUT = re.compile(r"sys/events/subscribe|sys/namespaces/api-lock")
-# Methods of a parent namespace can be used in those below, which may therefore list them
+# MFA methods of a parent namespace are usable in its children, which may therefore list them.
 INHERITED = re.compile(r"identity/mfa/method")
 
 
 class Place:
-    """A namespace with something of every kind. ``known``: its ids, names and tokens."""
+    """A namespace with an object of every kind. ``identifiers`` holds its IDs, names and tokens."""
 
     def __init__(self, server: Server, path: str) -> None:
         self._server = server
@@ -38,13 +38,14 @@ class Place:
         self.mark = f"mark-{path.strip('/').replace('/', '-') or 'root'}-"
         self.known: list[str] = []
 
-    async def ask(self, op: str, path: str, data: dict[str, Any] | None = None, **more: Any) -> Any:
-        return await self._server.call(op, path.replace("MARK-", self.mark), data, namespace=self.path, **more)
+    async def ask(self, op: str, path: str, data: dict[str, Any] | None = None, **options: Any) -> Any:
+        """Send a request to this namespace, replacing ``MARK-`` in the path with its marker."""
+        return await self._server.call(op, path.replace("MARK-", self.mark), data, namespace=self.path, **options)
 
     async def fill(self) -> None:
         mark = self.mark
-        for each in ENGINES:
-            await self.ask("update", f"sys/{each}", {"type": each.partition("/")[2], "description": f"{mark}mount"})
+        for engine in ENGINES:
+            await self.ask("update", f"sys/{engine}", {"type": engine.partition("/")[2], "description": f"{mark}mount"})
         webhook = {"url": f"https://{mark}host.test", "event_types": ["x"], "enabled": False}
         for path, data in {
             "kv/MARK-secret": {"x": f"{mark}value"},
@@ -76,7 +77,7 @@ class Place:
             (await self.ask("read", "sys/auth/userpass")).data["accessor"],
             (await self.ask("read", "sys/mounts/kv")).data["accessor"],
             *(await self.ask("list", "sys/deletions")).data["keys"],
-            *(each[name] for each in (login, token) for name in ("accessor", "client_token")),
+            *(auth[name] for auth in (login, token) for name in ("accessor", "client_token")),
             (await self.ask("read", f"{role}/role-id")).data["role_id"],
             secret_id["secret_id"],
             secret_id["secret_id_accessor"],
@@ -93,8 +94,8 @@ async def test_ids_from_other_namespaces_are_of_no_use(tmp_path):
     for path in ("own", "sibling", "own/child"):
         await server.call("update", f"{path.rpartition('/')[0]}/sys/namespaces/{path.rpartition('/')[2]}".lstrip("/"))
     own, others = Place(server, OWN), [Place(server, path) for path in OTHERS]
-    for place in (own, *others):
-        await place.fill()
+    for namespace in (own, *others):
+        await namespace.fill()
     tenants = {
         path: await server.tenant.namespaces.tenant(server.tenant.namespaces.at(path)) for path in (OWN, *OTHERS)
     }
@@ -106,33 +107,33 @@ async def test_ids_from_other_namespaces_are_of_no_use(tmp_path):
     ]
     mounts = ("sys", "identity", "auth", "kv", "kv-v2", "transit")
     rules = "\n".join(f'path "{mount}/*" {{ capabilities = {EVERYTHING} }}' for mount in mounts)
-    known = [each for place in others for each in place.known]
-    foreign = re.compile("|".join(place.mark for place in others))
+    foreign_ids = [identifier for namespace in others for identifier in namespace.known]
+    foreign = re.compile("|".join(namespace.mark for namespace in others))
 
     async def stored() -> dict[str, bytes]:
-        """All that is in the other namespaces."""
+        """Return all storage entries of the other namespaces."""
         prefixes = tuple(tenants[path].namespace.prefix for path in OTHERS)
         return {key: value for key, value in (await server.plain()).items() if key.startswith(prefixes)}
 
-    before, chance, answers, token = await stored(), random.Random(SEED), 0, ""
+    before, rng, successes, token = await stored(), random.Random(SEED), 0, ""
     for number in range(REQUESTS):
         if number % 100 == 0 or not await server.alive(token):
             await own.ask("update", "sys/policies/acl/admin", {"policy": rules})
             token = (await own.ask("update", "auth/token/create-orphan", {"policies": ["admin"]})).auth["client_token"]
-        point, route = chance.choice(routes)
-        template = re.sub(r"\[(.*?)\]", lambda part: part[1] * chance.randint(0, 1), route.template)
-        path = point + re.sub(r"\{.*?\}", lambda _: chance.choice(known), template)
-        fields = [name for name in route.params.specs if f"{{{name}" not in template and chance.random() < 0.7]
-        data = {name: chance.choice(known) for name in fields}
-        asked = f"seed {SEED}, request {number}: {route.op} {path} {data}"
+        point, route = rng.choice(routes)
+        template = re.sub(r"\[(.*?)\]", lambda part: part[1] * rng.randint(0, 1), route.template)
+        path = point + re.sub(r"\{.*?\}", lambda _: rng.choice(foreign_ids), template)
+        fields = [name for name in route.params.specs if f"{{{name}" not in template and rng.random() < 0.7]
+        data = {name: rng.choice(foreign_ids) for name in fields}
+        context = f"seed {SEED}, request {number}: {route.op} {path} {data}"
         try:
-            answer = await own.ask(route.op, path, data, token=token)
-            shown = str((answer.data, answer.auth, answer.warnings))
-            answers += 1
+            response = await own.ask(route.op, path, data, token=token)
+            output = str((response.data, response.auth, response.warnings))
+            successes += 1
         except CaveauError as error:
-            shown = str((error.messages, error.data))
-        assert INHERITED.match(path) or not foreign.search(shown), asked
+            output = str((error.messages, error.data))
+        assert INHERITED.match(path) or not foreign.search(output), context
         if number % 20 == 19:
-            assert await stored() == before, asked
-    assert answers > REQUESTS / 10
+            assert await stored() == before, context
+    assert successes > REQUESTS / 10
     await server.core.stop()

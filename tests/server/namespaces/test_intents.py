@@ -1,4 +1,4 @@
-"""What a request does elsewhere and what is stored of it agree at last, wherever the server dies in between."""
+"""Intents keep an external system and the store eventually consistent, no matter at which step the server crashes."""
 
 from __future__ import annotations
 
@@ -31,12 +31,15 @@ from caveau.tests.server.harness import Server, enable
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-MOMENT = 61.0  # after which it is looked whether a request has ended without a word
+MOMENT = 61.0  # Seconds until the server checks for intents whose request ended without settling them.
 
 
 class Elsewhere:
-    """Another system: its users and the password of its administrator. ``left``: steps, of it and of the store, until
-    the server dies; it does not notice, but gets no further."""
+    """A fake external system with users and an administrator password.
+
+    ``left`` is the number of steps, in this system or in the store, until the server crashes. A crash is simulated by
+    blocking the step forever.
+    """
 
     def __init__(self) -> None:
         self.users: set[str] = set()
@@ -60,7 +63,7 @@ class Elsewhere:
 
 
 class MortalStore(InmemStore):
-    """A store whose commits are steps at which a server may die: before it is written, and before it is known."""
+    """A store whose commits are crash points, both before the write and before it is acknowledged."""
 
     def __init__(self, elsewhere: Elsewhere, other: InmemStore | None = None) -> None:
         super().__init__()
@@ -84,7 +87,7 @@ class Name(Params):
 
 
 class Accounts(Engine):
-    """Accounts of another system."""
+    """An engine that manages accounts in the external system."""
 
     def __init__(self, context: Any, elsewhere: Elsewhere) -> None:
         super().__init__(context)
@@ -94,7 +97,7 @@ class Accounts(Engine):
 
     @read("creds/{name}", writes=True, external=True)
     async def creds(self, req: Request, p: Name) -> Response:
-        """Make a user, with a lease."""
+        """Create a user with a lease."""
         self.elsewhere.made += 1
         details = {"user": f"u{self.elsewhere.made}"}
         await req.intend("user", details)
@@ -103,7 +106,7 @@ class Accounts(Engine):
 
     @update("static/{name}", external=True)
     async def static(self, req: Request, p: Name) -> None:
-        """Make a user for good, beside something of this engine's own."""
+        """Create a permanent user, and write to a storage entry that other requests share."""
         await req.storage.get("shared")
         await req.intend("static", {"user": p.name})
         await self._create(p.name)
@@ -114,7 +117,7 @@ class Accounts(Engine):
 
     @update("rotate", external=True)
     async def rotate(self, req: Request, p: NoParams) -> None:
-        """Give the administrator a new password."""
+        """Rotate the administrator password."""
         old = await req.storage.get("password")
         new = f"{(old or b'first').decode()}+"
         await req.intend("password", {"new": new})
@@ -140,17 +143,17 @@ class Accounts(Engine):
 
     @update("careless", external=True)
     async def careless(self, req: Request, p: NoParams) -> None:
-        """Intend what nobody can undo."""
+        """Record an intent that has no recovery handler."""
         await req.intend("nothing", {})
 
     @update("plain")
     async def plain(self, req: Request, p: NoParams) -> None:
-        """Intend something in a handler that may run again."""
+        """Record an intent in a handler that is not marked as external and may therefore be retried."""
         await req.intend("user", {"user": "x"})
 
     @delete("static/{name}", external=True)
     async def drop_static(self, req: Request, p: Name) -> None:
-        """Remove a user: should that be cut off, go on with it."""
+        """Remove a user. If the removal is interrupted, recovery completes it."""
         await req.intend("removal", {"user": p.name})
         await self._drop(p.name)
         req.storage.delete(f"static/{p.name}")
@@ -175,7 +178,8 @@ class Accounts(Engine):
 
     @recover("static")
     async def undo_static(self, req: Request, intent: Intent) -> None:
-        if await req.storage.get(f"static/{intent.details['user']}") is None:  # an older request may have made it
+        # An earlier request may have created the user.
+        if await req.storage.get(f"static/{intent.details['user']}") is None:
             await self._drop(intent.details["user"])
 
     @recover("removal")
@@ -191,7 +195,7 @@ class Accounts(Engine):
 
 
 class World:
-    """A server with the engine at ``db/``, and what it works on."""
+    """A server with the engine mounted at ``db/``, and the external system that it manages."""
 
     def __init__(self) -> None:
         self.elsewhere = Elsewhere()
@@ -215,7 +219,10 @@ class World:
         return mount.engine
 
     async def until_death(self, work: Any, steps: int) -> bool:
-        """Do ``work`` on a server that dies after so many steps; whether it did. The next one is not unsealed yet."""
+        """Run ``work`` on a server that crashes after ``steps`` steps, and return whether it crashed.
+
+        After a crash, ``server`` is a new, sealed server with the same stored data.
+        """
         before = asyncio.all_tasks()
         self.elsewhere.left, self.elsewhere.dead = steps, asyncio.Event()
         task = asyncio.ensure_future(work)
@@ -228,8 +235,8 @@ class World:
             self.server.keys, self.server.root, self.server.clock = old.keys, old.root, old.clock
             self.server.core.clock = old.clock
         rest = asyncio.all_tasks() - before - {task}
-        for each in rest | {task}:
-            each.cancel()
+        for pending in rest | {task}:
+            pending.cancel()
         results = await asyncio.gather(task, *rest, return_exceptions=True)
         self.elsewhere.left = None
         if died:
@@ -239,12 +246,12 @@ class World:
         return died
 
     async def again(self) -> None:
-        """Unseal after a death, and do what is due."""
+        """Unseal the new server after a crash, and run the work that is due."""
         await self.server.unseal()
         await self.server.reap()
 
     async def check(self) -> None:
-        """Nothing is left behind elsewhere, and nothing undone that was stored."""
+        """Assert that the external system matches the store and that no intent is left."""
         plain = await self.server.plain()
         prefix = self.server.tenant.router.get("db/").prefix  # type: ignore[union-attr]
         static = {key.rpartition("/")[2] for key in plain if key.startswith(f"{prefix}static/")}
@@ -258,13 +265,13 @@ class World:
 
 @pytest.fixture
 async def world():
-    made = await World().start()
-    yield made
-    await made.server.core.stop()
+    world = await World().start()
+    yield world
+    await world.server.core.stop()
 
 
 async def half_way(world: World) -> tuple[asyncio.Future[Response], asyncio.Event]:
-    """A request that has made a user and waits for the event."""
+    """Start a request that pauses after creating a user. Return the request, and the event that resumes it."""
     pause = world.engine.pause = asyncio.Event()
     request = asyncio.ensure_future(world.server.call("update", "db/static/web"))
     await world.elsewhere.created.wait()
@@ -299,7 +306,7 @@ async def test_a_server_may_die_at_every_step(what):
         await world.check()
         steps += 1
         await world.server.core.stop()
-    assert steps > 6  # before and after two commits, and around what is done elsewhere
+    assert steps > 6  # There are steps before and after two commits, and around the external call.
 
 
 async def test_successful_requests_are_not_undone():
@@ -319,7 +326,7 @@ async def test_successful_requests_are_not_undone():
 @given(st.lists(st.tuples(st.lists(st.sampled_from(sorted(CALLS)), min_size=1, max_size=4), st.integers(0, 60)),
                 min_size=1, max_size=5))  # fmt: skip
 def test_the_store_and_the_other_system_agree_after_any_crash(lives):
-    """Many requests at a time, on servers that die one after the other, in the middle of recovering too."""
+    """Run concurrent requests on servers that crash one after another, even during recovery."""
 
     async def scenario() -> None:
         world = await World().start()
@@ -365,8 +372,8 @@ async def test_unsettled_intents_are_retried_and_listed(world):
     world.engine.meddle = fail
     assert await _error(world, "update", "db/static/web") == "no"
     await asyncio.gather(*world.server.tenant.running())
-    found = (await world.server.call("list", "sys/intents")).data
-    [info] = found["key_info"].values()
+    intents = (await world.server.call("list", "sys/intents")).data
+    [info] = intents["key_info"].values()
     assert (info["path"], info["kind"], info["failures"]) == ("db/static/web", "static", 1)
     assert info["error"] == "the database is away"
     assert "details" not in info
@@ -375,7 +382,7 @@ async def test_unsettled_intents_are_retried_and_listed(world):
         await world.server.reap()
         [info] = (await world.server.call("list", "sys/intents")).data["key_info"].values()
         assert info["failures"] == failures
-    [id_] = found["keys"]
+    [id_] = intents["keys"]
     assert "the database is away" in await _error(world, "update", f"sys/intents/{id_}/recover")
     assert world.elsewhere.users == {"web"}
     world.elsewhere.down = False
@@ -457,7 +464,8 @@ async def test_an_operator_may_forget_one(world):
     [id_] = (await world.server.call("list", "sys/intents")).data["keys"]
     with pytest.raises(PermissionDenied):
         await world.server.call("delete", f"sys/intents/{id_}", token=await world.server.token(["default"]))
-    problem = await _error(world, "delete", "sys/mounts/db")  # the mount waits for it
+    # The mount cannot be disabled until the intent is settled.
+    problem = await _error(world, "delete", "sys/mounts/db")
     assert "the database is away" in problem
     assert f"delete sys/intents/{id_}" in problem
     await world.server.call("delete", f"sys/intents/{id_}")
@@ -521,7 +529,7 @@ async def test_intents_of_another_node_are_settled_only_after_its_request_has_en
             await second.call("delete", "sys/mounts/db")
         assert elsewhere.users == {"web"}
         pause.set()
-        with pytest.raises(CaveauError):  # it leads no more, and stores nothing
+        with pytest.raises(CaveauError):  # The node is no longer the leader, so it stores nothing.
             await request
         assert not elsewhere.undone
         second.clock.advance(3)

@@ -1,4 +1,4 @@
-"""The data of an old server's mount is in use as soon as there is an engine for it."""
+"""The retained data of a migrated mount is put to use as soon as an engine for it is available."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RIGHTS = {"configure": "", "write": "", "read": ".*"}
 
 @pytest.fixture
 async def upgraded(monkeypatch):
-    """A server that took over the data without an engine for RabbitMQ, and has one after the next start."""
+    """Yield a server that was migrated without a RabbitMQ engine, and that has one from its next start."""
     server, find = await Server().start(), plugins.find
     with monkeypatch.context() as patch:
         patch.setattr(plugins, "find", lambda kind, name: None if name == "rabbitmq" else find(kind, name))

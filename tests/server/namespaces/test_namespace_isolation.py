@@ -1,9 +1,9 @@
-"""No operation of any token crosses from one namespace into another, over a long random walk by many tokens.
+"""No operation crosses a namespace boundary during a long random walk with many tokens.
 
-Every value that is written carries the name of its namespace, and so does the name of every policy, mount, entity
-and token: whatever an answer shows must be of the namespace that the request went to, and who asked must be of it
-or of one above. Other tokens are ended and renewed from their own namespace or from above. At the end the store of
-each namespace holds its own and nothing else. ``CAVEAU_STEPS`` sets how far each of the two walks goes.
+Every value that is written contains the name of its namespace, as does the name of every policy, mount, entity and
+token. Everything in a response must belong to the namespace of the request, and the caller must belong to that
+namespace or to an ancestor. Tokens are revoked and renewed only from their own namespace or from an ancestor. At the
+end, each namespace's storage holds only its own data. ``CAVEAU_STEPS`` sets the length of each of the two walks.
 """
 
 from __future__ import annotations
@@ -55,8 +55,10 @@ class Walk:
     async def begin(self) -> None:
         for path in PATHS:
             parent, _, name = path[:-1].rpartition("/")
-            made = await self.server.call("update", f"sys/namespaces/{name}", namespace=f"{parent}/" if parent else "")
-            self.ids[path] = made.data["id"]
+            response = await self.server.call(
+                "update", f"sys/namespaces/{name}", namespace=f"{parent}/" if parent else ""
+            )
+            self.ids[path] = response.data["id"]
         for path in ("", *PATHS):
             mark = self.mark(path)
             for mount in ("kv", f"{mark}mount"):
@@ -66,26 +68,27 @@ class Walk:
             for _ in range(6):
                 await self.grow(self.server.root, path)
 
-    async def grow(self, by: str, path: str) -> None:
+    async def grow(self, parent: str, path: str) -> None:
+        """Create a token in the namespace ``path``, as a child of the token ``parent``."""
         body = {"policies": [f"{self.mark(path)}all"], "meta": {"mark": self.mark(path)}, "ttl": "10h"}
-        made = await self.server.call("update", "auth/token/create", body, by, namespace=path)
-        self.tokens.append(Token(made.auth["client_token"], made.auth["accessor"], path))
+        response = await self.server.call("update", "auth/token/create", body, parent, namespace=path)
+        self.tokens.append(Token(response.auth["client_token"], response.auth["accessor"], path))
 
     def address(self, target: str, path: str) -> tuple[str, str]:
-        """One of the ways to say that a request goes to ``target``: what its header says, and its path."""
-        cut = self.dice.choice([at for at in range(len(target) + 1) if at == 0 or target[at - 1] == "/"])
+        """Split ``target`` randomly between the namespace header and the request path, and return both."""
+        cut = self.dice.choice([index for index in range(len(target) + 1) if index == 0 or target[index - 1] == "/"])
         return target[:cut], target[cut:] + path
 
     async def step(self) -> None:
-        dice, actor, victim = self.dice, self.dice.choice(self.tokens), self.dice.choice(self.tokens)
-        target = dice.choice(("", *PATHS))
-        mark, n = self.mark(target), dice.randrange(20)
-        mount = dice.choice(("kv", f"{mark}mount", f"{self.mark(dice.choice(PATHS))}mount"))
-        kind = dice.choice((
+        rng, actor, victim = self.dice, self.dice.choice(self.tokens), self.dice.choice(self.tokens)
+        target = rng.choice(("", *PATHS))
+        mark, n = self.mark(target), rng.randrange(20)
+        mount = rng.choice(("kv", f"{mark}mount", f"{self.mark(rng.choice(PATHS))}mount"))
+        kind = rng.choice((
             "read", "write", "write", "delete", "list", "token", "lookup", "accessor", "revoke", "renew", "policy",
             "policies", "mounts", "cubbyhole", "hole", "wrap", "capabilities", "entity", "accessors", "self",
         ))  # fmt: skip
-        op, path, data, more = {
+        op, path, data, options = {
             "read": ("read", f"{mount}/data/{n}", {}, {}),
             "write": ("update", f"{mount}/data/{n}", {"data": {"value": f"{mark}{n}"}}, {}),
             "delete": ("delete", f"{mount}/metadata/{n}", {}, {}),
@@ -115,10 +118,10 @@ class Walk:
         self.done += 1
         if kind != "self" and not self.reaches(actor, target):
             with pytest.raises(PermissionDenied):
-                await self.server.call(op, full, data, actor.text, namespace=header, **more)
+                await self.server.call(op, full, data, actor.text, namespace=header, **options)
             return
         try:
-            response = await self.server.call(op, full, data, actor.text, namespace=header, **more)
+            response = await self.server.call(op, full, data, actor.text, namespace=header, **options)
         except CaveauError:
             return
         self.kinds.add(kind)
@@ -127,32 +130,35 @@ class Walk:
             self.tokens.append(Token(response.auth["client_token"], response.auth["accessor"], target, actor))
         elif kind == "revoke" and victim.home.startswith(target):
             victim.revoked = True
-            self.tokens = [each for each in self.tokens if each.lives] or self.tokens
+            self.tokens = [token for token in self.tokens if token.lives] or self.tokens
             self.dead.append(victim)
         elif kind == "wrap" and response.wrap_info:
             fetched = await self.server.call(
-                "update", "sys/wrapping/unwrap", {}, response.wrap_info.token, namespace=dice.choice(("", *PATHS))
+                "update", "sys/wrapping/unwrap", {}, response.wrap_info.token, namespace=rng.choice(("", *PATHS))
             )
             self.check_shown(kind, target, actor, victim, orjson.dumps(fetched.data))
         if len(self.tokens) < FEWEST_TOKENS:
-            await self.grow(self.server.root, dice.choice(("", *PATHS)))
+            await self.grow(self.server.root, rng.choice(("", *PATHS)))
 
     def reaches(self, token: Token, target: str) -> bool:
         return target.startswith(token.home)
 
-    def check_shown(self, kind: str, target: str, actor: Token, victim: Token, shown: bytes) -> None:
-        marks = set(MARK.findall(shown))
+    def check_shown(self, kind: str, target: str, actor: Token, victim: Token, content: bytes) -> None:
+        """Assert that a response contains only markers of namespaces that the request may reveal."""
+        marks = set(MARK.findall(content))
         allowed = {self.mark(target)}
         if kind in ("lookup", "accessor", "renew"):
             assert victim.home.startswith(target) or victim.text == actor.text
             allowed = {self.mark(victim.home)}
         elif kind == "self":
             allowed = {self.mark(actor.home)}
-        found = {f"mark-{mark.decode()}-" for mark in marks}
-        assert found <= allowed, f"{kind} in {target!r} showed {found - allowed}"
+        revealed = {f"mark-{mark.decode()}-" for mark in marks}
+        assert revealed <= allowed, f"{kind} in {target!r} showed {revealed - allowed}"
         if kind == "accessors":
-            ends = {each.rpartition(".")[2] if "." in each else "" for each in orjson.loads(shown)[0]["keys"]}
-            assert ends <= {self.ids.get(target, "")}
+            suffixes = {
+                accessor.rpartition(".")[2] if "." in accessor else "" for accessor in orjson.loads(content)[0]["keys"]
+            }
+            assert suffixes <= {self.ids.get(target, "")}
 
     async def alive(self, token: Token) -> bool:
         try:
@@ -172,7 +178,7 @@ async def test_nothing_crosses_from_one_namespace_into_another(seed):
             await walk.step()
 
     await asyncio.gather(*(go() for _ in range(AT_ONCE)))
-    assert len(walk.kinds) == 19, walk.kinds  # each was allowed to somebody
+    assert len(walk.kinds) == 19, walk.kinds  # Every kind of request succeeded at least once.
     for token in walk.tokens + walk.dead:
         assert await walk.alive(token) == token.lives, "a token was ended by one that does not reach it, or was not"
     for key, value in (await walk.server.plain()).items():

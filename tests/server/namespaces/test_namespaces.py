@@ -1,4 +1,4 @@
-"""Namespaces: which one a request goes to, whose tokens reach it, and what is left of one that was deleted."""
+"""Namespaces: request routing, which tokens have access, and deletion."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "patch", "d
 
 @pytest.fixture
 async def nested():
-    """Namespaces ``a``, ``a/b`` and ``z``, a KV at ``kv/`` in each with the secret ``kv/who``, and their admins."""
+    """Return a server with the namespaces ``a``, ``a/b`` and ``z``. Each has the secret ``kv/who`` and a token in
+    ``admins``.
+    """
     server = await Server(SlowStore()).start()
     server.admins = {"": server.root}
     for path in ("a/", "a/b/", "z/"):
@@ -28,23 +30,25 @@ async def nested():
 
 
 async def admin(server: Server, path: str, rules: str = EVERYTHING, **params) -> str:
+    """Write ``rules`` to the policy ``admin`` in the namespace ``path``, and return a token with that policy."""
     await server.call("update", "sys/policies/acl/admin", {"policy": rules}, namespace=path)
     body = {"policies": ["admin"]} | params
     return (await server.call("update", "auth/token/create", body, namespace=path)).auth["client_token"]
 
 
-async def who(server: Server, path: str, token: str | None = None, **where) -> str:
-    data = (await server.call("read", path, token=token, **where)).data
+async def who(server: Server, path: str, token: str | None = None, **options) -> str:
+    """Read a secret and return its field ``i``, which identifies the namespace that it was written in."""
+    data = (await server.call("read", path, token=token, **options)).data
     return orjson.loads(orjson.dumps(data))["i"]
 
 
-async def refused(server: Server, op: str, path: str, token: str, data=None, **where) -> None:
+async def refused(server: Server, op: str, path: str, token: str, data=None, **options) -> None:
     with pytest.raises(PermissionDenied):
-        await server.call(op, path, data, token, **where)
+        await server.call(op, path, data, token, **options)
 
 
 async def deleted(server: Server, path: str) -> None:
-    """Wait until a namespace is gone."""
+    """Delete a namespace and wait until it is gone."""
     parent, _, name = path[:-1].rpartition("/")
     await server.call("delete", f"sys/namespaces/{name}", namespace=f"{parent}/" if parent else "")
     await asyncio.gather(*server.core.namespaces._deletions)
@@ -67,13 +71,16 @@ async def test_an_unknown_namespace_in_the_header_is_not_found_whoever_asks(nest
 
 
 async def test_without_namespaces_the_header_has_no_effect(server):
-    """As in Vault without Enterprise: it may come from a forgotten variable."""
+    """As in Vault Community Edition, the header is ignored, because it may come from a forgotten environment
+    variable.
+    """
     await server.call("update", "sys/mounts/kv", {"type": "kv"})
     await server.call("update", "kv/app", {"i": "root"})
     for header in ("a/", "a/b/"):
         assert await who(server, "kv/app", namespace=header) == "root"
         assert "VAULT_NAMESPACE" in (await server.call("update", "kv/app", {"i": "root"}, namespace=header)).warnings[0]
-        for op, path in (("update", "sys/namespaces/c"), ("list", "sys/namespaces/")):  # these are about namespaces
+        # These requests manage namespaces, so the header does matter.
+        for op, path in (("update", "sys/namespaces/c"), ("list", "sys/namespaces/")):
             with pytest.raises(NotFound, match="namespace not found"):
                 await server.call(op, path, namespace=header)
     await server.seal()
@@ -133,13 +140,13 @@ async def test_a_token_serves_in_its_namespace_and_below_and_nowhere_else(nested
 
 
 async def test_a_token_can_be_asked_about_itself_wherever_it_was_made(nested):
-    """Clients are given a token alone, and learn from it to which namespace to go."""
-    for where in ("", "z/", "a/b/"):
+    """Clients that have only a token look it up to learn which namespace to use."""
+    for namespace in ("", "z/", "a/b/"):
         token = await admin(nested, "a/", ttl="1h")
-        shown = (await nested.call("read", "auth/token/lookup-self", token=token, namespace=where)).data
-        assert (shown["id"], shown["namespace_path"]) == (token, "a/")
-        assert (await nested.call("update", "auth/token/renew-self", token=token, namespace=where)).auth
-        await nested.call("update", "auth/token/revoke-self", token=token, namespace=where)
+        lookup = (await nested.call("read", "auth/token/lookup-self", token=token, namespace=namespace)).data
+        assert (lookup["id"], lookup["namespace_path"]) == (token, "a/")
+        assert (await nested.call("update", "auth/token/renew-self", token=token, namespace=namespace)).auth
+        await nested.call("update", "auth/token/revoke-self", token=token, namespace=namespace)
         await refused(nested, "read", "auth/token/lookup-self", token, namespace="a/")
 
 
@@ -162,10 +169,10 @@ async def test_texts_accessors_and_answers_name_the_namespace(nested):
 
 
 async def test_a_lease_is_shown_with_its_namespace(nested):
-    place = "auth/token/create"
-    (name,) = (await nested.call("list", f"sys/leases/lookup/{place}", namespace="a/")).data["keys"]
-    shown = await nested.call("update", "sys/leases/lookup", {"lease_id": f"{place}/{name}"}, namespace="a/")
-    assert shown.data["namespace_path"] == "a/"
+    prefix = "auth/token/create"
+    (name,) = (await nested.call("list", f"sys/leases/lookup/{prefix}", namespace="a/")).data["keys"]
+    lease = await nested.call("update", "sys/leases/lookup", {"lease_id": f"{prefix}/{name}"}, namespace="a/")
+    assert lease.data["namespace_path"] == "a/"
 
 
 async def test_there_is_no_list_of_tokens_where_there_are_none(nested):
@@ -179,8 +186,8 @@ async def test_a_token_with_the_id_of_another_namespace_is_refused(nested):
     for kind in ("service", "batch"):
         bare = (await admin(nested, "a/", type=kind)).rpartition(".")[0]
         ids = [(await nested.call("read", f"sys/namespaces/{name}")).data["id"] for name in ("a", "z")]
-        for text, where in ((bare, ""), (bare, "a/"), (f"{bare}.{ids[1]}", "z/"), (f"{bare}.{ids[0]}x", "a/")):
-            await refused(nested, "read", "auth/token/lookup-self", text, namespace=where)
+        for text, namespace in ((bare, ""), (bare, "a/"), (f"{bare}.{ids[1]}", "z/"), (f"{bare}.{ids[0]}x", "a/")):
+            await refused(nested, "read", "auth/token/lookup-self", text, namespace=namespace)
 
 
 @pytest.mark.advisory("CVE-2026-40264")
@@ -190,22 +197,22 @@ async def test_a_token_with_the_id_of_another_namespace_is_refused(nested):
 async def test_tokens_of_other_namespaces_cannot_be_managed(nested, op):
     for mine, other in (("z/", "a/"), ("a/b/", "a/"), ("a/", "")):
         victim = nested.admins[other] if other else await nested.token(["default"])
-        shown = (await nested.call("read", "auth/token/lookup-self", token=victim, namespace=other)).data
-        data = {"accessor": shown["accessor"]} if "accessor" in op else {"token": victim}
+        before = (await nested.call("read", "auth/token/lookup-self", token=victim, namespace=other)).data
+        data = {"accessor": before["accessor"]} if "accessor" in op else {"token": victim}
         try:
-            answer = await nested.call("update", f"auth/token/{op}", data, nested.admins[mine], namespace=mine)
-            assert not answer.data
+            response = await nested.call("update", f"auth/token/{op}", data, nested.admins[mine], namespace=mine)
+            assert not response.data
         except CaveauError:
             pass
-        again = await nested.call("read", "auth/token/lookup-self", token=victim, namespace=other)
-        assert again.data["expire_time"] == shown["expire_time"]
+        after = await nested.call("read", "auth/token/lookup-self", token=victim, namespace=other)
+        assert after.data["expire_time"] == before["expire_time"]
 
 
 @pytest.mark.parametrize(
     "op", ["lookup", "renew", "revoke", "lookup-accessor", "renew-accessor", "capabilities-accessor", "revoke-accessor"]
 )
 async def test_tokens_below_are_managed_by_those_who_may_do_it_there(nested, op):
-    """Also if the namespace is locked, as when somebody has stolen a token."""
+    """This also works while the namespace is locked, for example after a token was stolen."""
     path = f"sys/{op}" if op.startswith("capabilities") else f"auth/token/{op}"
     rule = 'path "%s" { capabilities = ["update"] }'
     here = await admin(nested, "", rule % path)
@@ -242,8 +249,8 @@ async def test_a_disabled_entity_cannot_use_tokens_that_it_has_made_below(nested
     assert not (await nested.call("update", *hook, token["client_token"], namespace="a/b/")).warnings
     entity = f"identity/entity/id/{ada['entity_id']}"
     await nested.call("update", entity, {"disabled": True}, namespace="a/")
-    for each in (ada, below, token):
-        await refused(nested, "read", "kv/who", each["client_token"], namespace="a/b/")
+    for auth in (ada, below, token):
+        await refused(nested, "read", "kv/who", auth["client_token"], namespace="a/b/")
     assert "take_over=true" in (await nested.call("update", *hook, namespace="a/b/")).warnings[0]
     await nested.call("update", entity, {"disabled": False}, namespace="a/")
     assert await who(nested, "kv/who", token["client_token"], namespace="a/b/") == "a/b/"
@@ -275,7 +282,8 @@ async def test_tokens_end_in_namespaces_that_nobody_uses(nested):
     await nested.unseal()
     nested.clock.advance(11)
     await nested.core.namespaces.reaper.reap()
-    assert len(await nested.keys_stored()) == before - 2 - 2  # token, parent's pointer, lease, its end
+    # Removed: the token, its parent's pointer, its lease and its expiry entry.
+    assert len(await nested.keys_stored()) == before - 2 - 2
 
 
 async def test_cubbyholes_are_of_one_namespace_and_end_with_their_token_everywhere(nested):
@@ -300,8 +308,8 @@ async def test_a_wrapped_answer_is_fetched_from_any_namespace_by_its_token_alone
             body, caller = {"token": token}, nested.admins[fetch_in]
         else:
             body, caller = {}, token
-        answer = await nested.call("update", "sys/wrapping/unwrap", body, caller, namespace=fetch_in)
-        assert answer.data["data"] == {"i": made_in or "z/"}
+        response = await nested.call("update", "sys/wrapping/unwrap", body, caller, namespace=fetch_in)
+        assert response.data["data"] == {"i": made_in or "z/"}
         with pytest.raises(CaveauError):
             await nested.call("update", "sys/wrapping/unwrap", body, caller, namespace=fetch_in)
 
@@ -316,15 +324,15 @@ async def test_uses_of_a_token_are_counted_over_all_namespaces(nested):
 async def test_capabilities_are_shown_for_paths_relative_to_the_namespace_of_the_request(nested):
     token = await admin(nested, "a/", 'path "b/kv/*" { capabilities = ["read"] }')
 
-    async def told(namespace: str, *paths: str) -> list[list[str]]:
-        answer = await nested.call(
+    async def capabilities(namespace: str, *paths: str) -> list[list[str]]:
+        response = await nested.call(
             "update", "sys/capabilities", {"token": token, "paths": list(paths)}, namespace=namespace
         )
-        return [answer.data[path] for path in paths]
+        return [response.data[path] for path in paths]
 
-    assert await told("a/", "b/kv/x", "kv/x") == [["read"], ["deny"]]
-    assert await told("a/b/", "kv/x", "b/kv/x") == [["read"], ["deny"]]
-    assert await told("", "a/b/kv/x", "b/kv/x") == [["read"], ["deny"]]
+    assert await capabilities("a/", "b/kv/x", "kv/x") == [["read"], ["deny"]]
+    assert await capabilities("a/b/", "kv/x", "b/kv/x") == [["read"], ["deny"]]
+    assert await capabilities("", "a/b/kv/x", "b/kv/x") == [["read"], ["deny"]]
 
 
 # The namespaces themselves
@@ -351,11 +359,11 @@ async def test_mounts_and_namespaces_do_not_hide_each_other(nested):
 async def test_only_one_of_many_simultaneous_creations_of_a_name_succeeds(nested):
     calls = [nested.call("update", "sys/namespaces/new") for _ in range(4)]
     calls.append(nested.call("update", "sys/mounts/new", {"type": "kv"}))
-    answers = await asyncio.gather(*calls, return_exceptions=True)
-    made = {each.data["id"] for each in answers if not isinstance(each, Exception) and each.data}
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    created = {result.data["id"] for result in results if not isinstance(result, Exception) and result.data}
     mounted = "new/" in (await nested.call("read", "sys/mounts")).data
-    assert len(made) + mounted == 1
-    assert len(await nested.store.list("core/namespaces/")) == 3 + len(made)
+    assert len(created) + mounted == 1
+    assert len(await nested.store.list("core/namespaces/")) == 3 + len(created)
 
 
 async def test_a_child_made_while_its_parent_is_deleted_is_not_left_over(nested):
@@ -398,8 +406,8 @@ async def test_a_deleted_namespace_leaves_nothing_and_its_tokens_serve_no_more(n
     token = await admin(nested, "doomed/", no_parent=True)
     await deleted(nested, "doomed/")
     assert set(await nested.keys_stored()) == before
-    for where in ("", "a/"):
-        await refused(nested, "read", "auth/token/lookup-self", token, namespace=where)
+    for namespace in ("", "a/"):
+        await refused(nested, "read", "auth/token/lookup-self", token, namespace=namespace)
     with pytest.raises(NotFound):
         await nested.call("read", "sys/namespaces/doomed")
 
@@ -433,11 +441,11 @@ async def test_a_deletion_that_failed_can_be_tried_again(nested, monkeypatch):
 async def test_a_namespace_being_deleted_is_shown_and_answers_no_more(nested, monkeypatch):
     gate = asyncio.Event()
 
-    async def held(txn, namespace):
+    async def blocked(txn, namespace):
         await gate.wait()
         return False
 
-    monkeypatch.setattr(nested.core.namespaces, "_remove", held)
+    monkeypatch.setattr(nested.core.namespaces, "_remove", blocked)
     await nested.call("delete", "sys/namespaces/z")
     assert (await nested.call("read", "sys/namespaces/z")).data["tainted"] is True
     await refused(nested, "read", "auth/token/lookup-self", nested.admins["z/"])
@@ -456,10 +464,10 @@ async def test_a_namespace_with_children_cannot_be_deleted(nested):
 async def test_a_locked_namespace_answers_nobody_until_it_is_unlocked(nested):
     key = (await nested.call("update", "sys/namespaces/api-lock/lock/a")).data["unlock_key"]
     assert key.encode() not in b"".join((await nested.plain()).values())
-    for where in ("a/", "a/b/"):
+    for namespace in ("a/", "a/b/"):
         for token in (nested.root, nested.admins["a/"], "nonsense"):
             with pytest.raises(Unavailable, match='"a/" must be unlocked'):
-                await nested.call("read", "kv/who", token=token, namespace=where)
+                await nested.call("read", "kv/who", token=token, namespace=namespace)
     assert await who(nested, "kv/who", namespace="z/") == "z/"
     await nested.seal()
     await nested.unseal()
@@ -474,24 +482,24 @@ async def test_a_locked_namespace_answers_nobody_until_it_is_unlocked(nested):
 
 
 async def test_wrapped_answers_of_a_locked_namespace_are_kept_until_it_is_unlocked(nested):
-    answer = await nested.call("read", "kv/who", namespace="a/b/", wrap_ttl=60.0)
-    wrapped = answer.wrap_info.token
+    response = await nested.call("read", "kv/who", namespace="a/b/", wrap_ttl=60.0)
+    wrapped = response.wrap_info.token
     await nested.call("update", "sys/namespaces/api-lock/lock/a")
     for path in ("lookup", "rewrap", "unwrap"):
         for token in (nested.root, nested.admins["z/"]):
             with pytest.raises(Unavailable, match='"a/" must be unlocked'):
                 await nested.call("update", f"sys/wrapping/{path}", {"token": wrapped}, token, namespace="z/")
     await nested.call("update", "sys/namespaces/api-lock/unlock/a")
-    answer = await nested.call("update", "sys/wrapping/unwrap", {"token": wrapped}, namespace="z/")
-    assert answer.data["data"] == {"i": "a/b/"}
+    response = await nested.call("update", "sys/wrapping/unwrap", {"token": wrapped}, namespace="z/")
+    assert response.data["data"] == {"i": "a/b/"}
 
 
 async def test_locking_from_inside_and_unlocking_with_sudo(nested):
     await nested.call("update", "sys/namespaces/api-lock/lock", token=nested.admins["a/"], namespace="a/")
     with pytest.raises(InvalidRequest, match="already locked"):
         await nested.call("update", "sys/namespaces/api-lock/lock/a")
-    answer = await nested.call("update", "sys/namespaces/api-lock/unlock", {}, nested.admins["a/"], namespace="a/")
-    assert answer.warnings == ["Namespace unlocked using sudo capabilities"]
+    response = await nested.call("update", "sys/namespaces/api-lock/unlock", {}, nested.admins["a/"], namespace="a/")
+    assert response.warnings == ["Namespace unlocked using sudo capabilities"]
     with pytest.raises(InvalidRequest, match="root namespace"):
         await nested.call("update", "sys/namespaces/api-lock/lock")
 
@@ -504,12 +512,12 @@ async def test_the_interface_lists_the_namespaces_a_token_may_enter(nested):
 
 
 async def test_the_mount_of_a_path_is_found_in_namespaces_below(nested):
-    asked = await nested.call("read", "sys/internal/ui/mounts/b/kv/who", token=nested.admins["a/"], namespace="a/")
-    assert asked.data["path"] == "b/kv/"
+    response = await nested.call("read", "sys/internal/ui/mounts/b/kv/who", token=nested.admins["a/"], namespace="a/")
+    assert response.data["path"] == "b/kv/"
     await refused(nested, "read", "sys/internal/ui/mounts/z/kv/who", await nested.token(["default"]))
 
 
-# Many
+# Many namespaces
 
 
 async def test_namespaces_are_loaded_when_they_are_first_used(nested):
@@ -518,7 +526,7 @@ async def test_namespaces_are_loaded_when_they_are_first_used(nested):
     namespaces = nested.core.namespaces
     assert not namespaces._open
     await who(nested, "kv/who", nested.admins["z/"], namespace="z/")
-    assert [each.namespace.path for each in namespaces._open.values()] == ["z/"]
+    assert [tenant.namespace.path for tenant in namespaces._open.values()] == ["z/"]
     assert namespaces.at("") is ROOT
 
 

@@ -1,4 +1,4 @@
-"""Mounts of registered programs: which version they use, and what happens without the program."""
+"""Mounts of external plugins: which version they run, and what happens if the binary is missing."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def server(directory):
 
 
 async def register(server, program, path="secret/rooms", version="v1.4.0", *, args=(), sha256=""):
-    """Do without a request, for which the server would start the program."""
+    """Write a catalog entry directly to storage, because registering through the API would start the plugin."""
     kind, _, name = path.partition("/")
     registration = catalog.Registered("rooms", sha256 or program.sha256, tuple(args or (kind,)))
     await server.tenant.store.run(lambda txn: catalog.register(txn, kind, name, version, registration))
@@ -49,9 +49,9 @@ async def test_a_registered_program_is_mounted(server, program):
     ):  # fmt: skip
         await server.call("update", f"sys/mounts/{path}", data)
         await server.call("update", f"{path}/room/x", {"floor": 1})
-        found = await shown(server, path)
-        assert (found["type"], found["running_sha256"]) == ("rooms", program.sha256)
-        assert "deprecation_status" not in found
+        mount = await shown(server, path)
+        assert (mount["type"], mount["running_sha256"]) == ("rooms", program.sha256)
+        assert "deprecation_status" not in mount
 
 
 async def test_a_mount_keeps_its_version_until_it_is_reloaded(server, program):
@@ -60,8 +60,8 @@ async def test_a_mount_keeps_its_version_until_it_is_reloaded(server, program):
     await server.call("update", "sys/auth/guests", {"type": "guests"})
 
     async def versions():
-        found = await shown(server, "auth/guests")
-        return found["plugin_version"], found["running_plugin_version"]
+        mount = await shown(server, "auth/guests")
+        return mount["plugin_version"], mount["running_plugin_version"]
 
     assert await versions() == ("v1.10.0", "v1.10.0")
     await server.call("update", "sys/auth/guests/tune", {"plugin_version": "1.2.0"})
@@ -94,9 +94,13 @@ async def test_a_program_can_replace_an_engine_of_the_server_in_new_mounts(serve
     await server.call("update", "sys/mounts/before", {"type": "totp"})
     for name in ("totp", "kv"):
         await register(server, program, f"secret/{name}")
-    own = {"plugin_version": "v2.0.1+builtin.vault"}
-    for point, given in {"new": {"type": "totp"}, "own": {"type": "totp", "config": own}, "kv": {"type": "kv"}}.items():
-        await server.call("update", f"sys/mounts/{point}", given)
+    builtin = {"plugin_version": "v2.0.1+builtin.vault"}
+    for point, params in {
+        "new": {"type": "totp"},
+        "own": {"type": "totp", "config": builtin},
+        "kv": {"type": "kv"},
+    }.items():
+        await server.call("update", f"sys/mounts/{point}", params)
     await server.call("update", "sys/plugins/reload/backend", {"plugin": "totp"})
     checksums = [(await shown(server, point))["running_sha256"] for point in ("before", "new", "own", "kv")]
     assert checksums == ["", program.sha256, "", ""]
@@ -152,7 +156,7 @@ async def test_a_mount_of_a_plugin_that_is_no_longer_registered(server, program)
 
 @pytest.fixture
 async def restart(directory):
-    """Starts a server with the store of another one and these settings."""
+    """Yield a function that seals a server and starts a new one on the same store, with the given settings."""
     started = []
 
     async def start(old, **config):

@@ -1,4 +1,4 @@
-"""Disabled mounts come back with their data, as long as the operator has said."""
+"""Disabled mounts can be restored with their data during the configured retention period."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ DAY = 86400
 
 @pytest.fixture
 async def server():
-    made = await Server(keep_deleted_for=DAY).start(("kv-v2",))
-    yield made
-    await made.core.stop()
+    server = await Server(keep_deleted_for=DAY).start(("kv-v2",))
+    yield server
+    await server.core.stop()
 
 
 async def write(server, value: str, path: str = "kv-v2/data/app") -> None:
@@ -24,26 +24,26 @@ async def write(server, value: str, path: str = "kv-v2/data/app") -> None:
 
 
 async def value(server, path: str = "kv-v2/data/app") -> str:
-    answer = await server.call("read", path)
-    return orjson.loads(orjson.dumps(answer.data["data"]))["v"]
+    response = await server.call("read", path)
+    return orjson.loads(orjson.dumps(response.data["data"]))["v"]
 
 
 async def disabled(server, path: str = "kv-v2/") -> str:
-    """Disable a mount, and return the id with which it can be restored."""
+    """Disable a mount, and return the ID with which it can be restored."""
     await server.call("delete", f"sys/mounts/{path.strip('/')}")
-    found = (await server.call("list", "sys/deletions")).data["key_info"]
-    return next(id_ for id_, each in found.items() if each["path"] == path)
+    deletions = (await server.call("list", "sys/deletions")).data["key_info"]
+    return next(id_ for id_, deletion in deletions.items() if deletion["path"] == path)
 
 
 async def test_a_mount_comes_back_with_its_data_and_settings(server):
     await write(server, "one")
     await server.call("update", "sys/mounts/kv-v2/tune", {"description": "ours", "max_lease_ttl": "1h"})
     before = (await server.call("read", "sys/mounts/kv-v2")).data
-    answer = await server.call("delete", "sys/mounts/kv-v2")
-    assert "can be restored until" in answer.warnings[0]
-    assert "caveau secrets restore kv-v2/" in answer.warnings[0]
-    [(id_, shown)] = (await server.call("list", "sys/deletions")).data["key_info"].items()
-    assert shown["mount"] == "kv-v2/"
+    response = await server.call("delete", "sys/mounts/kv-v2")
+    assert "can be restored until" in response.warnings[0]
+    assert "caveau secrets restore kv-v2/" in response.warnings[0]
+    [(id_, deletion)] = (await server.call("list", "sys/deletions")).data["key_info"].items()
+    assert deletion["mount"] == "kv-v2/"
     await server.call("update", f"sys/deletions/{id_}/restore")
     assert (await server.call("read", "sys/mounts/kv-v2")).data == before
     assert await value(server) == "one"
@@ -65,26 +65,26 @@ async def test_the_path_can_be_in_use_again(server):
 
 async def test_the_data_is_deleted_when_the_time_is_over(server):
     await write(server, "one")
-    folder = server.tenant.router.get("kv-v2/").prefix
+    prefix = server.tenant.router.get("kv-v2/").prefix
     id_ = await disabled(server)
     await server.seal()
     await server.unseal()
-    assert await server.tenant.store.keys(folder, "", 10)
+    assert await server.tenant.store.keys(prefix, "", 10)
     server.clock.advance(DAY + 1)
     with pytest.raises(NotFound):
         await server.call("update", f"sys/deletions/{id_}/restore")
     await server.reap()
-    assert not await server.tenant.store.keys(folder, "", 10)
+    assert not await server.tenant.store.keys(prefix, "", 10)
     with pytest.raises(NotFound):
         await server.call("list", "sys/deletions")
 
 
 async def test_the_data_can_be_deleted_at_once(server):
     await write(server, "one")
-    folder = server.tenant.router.get("kv-v2/").prefix
+    prefix = server.tenant.router.get("kv-v2/").prefix
     id_ = await disabled(server)
     await server.call("delete", f"sys/deletions/{id_}")
-    assert not await server.tenant.store.keys(folder, "", 10)
+    assert not await server.tenant.store.keys(prefix, "", 10)
 
 
 async def test_an_auth_method_comes_back_but_not_its_tokens(server):
@@ -100,8 +100,10 @@ async def test_an_auth_method_comes_back_but_not_its_tokens(server):
 
 
 async def test_work_that_became_due_in_the_meantime_is_done_soon(server):
-    """Here, the deletion of a secret that could be restored. Until then, it cannot be restored either."""
-    folder = server.tenant.router.get("kv-v2/").prefix
+    """The overdue work here is the purge of a deleted secret. The secret cannot be restored while the purge is
+    pending.
+    """
+    prefix = server.tenant.router.get("kv-v2/").prefix
     await write(server, "one")
     await server.call("delete", "kv-v2/metadata/app")
     server.clock.advance(DAY / 2)
@@ -112,10 +114,10 @@ async def test_work_that_became_due_in_the_meantime_is_done_soon(server):
     for op, path in ("read", "kv-v2/deleted/app"), ("update", "kv-v2/restore/app"):
         with pytest.raises(NotFound):
             await server.call(op, path)
-    assert await server.tenant.store.keys(folder, "", 10)
+    assert await server.tenant.store.keys(prefix, "", 10)
     server.clock.advance(3601)
     await server.reap()
-    assert not await server.tenant.store.keys(folder, "", 10)
+    assert not await server.tenant.store.keys(prefix, "", 10)
 
 
 async def test_only_with_sudo(server):
@@ -137,10 +139,12 @@ async def test_an_auth_method_stays_one_at_another_path(server, namespace):
     await server.call("update", "auth/people/users/ann", LOGIN, namespace=namespace)
     before = (await server.call("read", "sys/auth/people", namespace=namespace)).data
     for path, point in ("folks", "auth/folks/"), ("auth/staff/", "auth/staff/"):
-        where = next(
-            each for each in (await server.call("read", "sys/auth", namespace=namespace)).data if each != "token/"
+        current_path = next(
+            mount_path
+            for mount_path in (await server.call("read", "sys/auth", namespace=namespace)).data
+            if mount_path != "token/"
         )
-        await server.call("delete", f"sys/auth/{where.rstrip('/')}", namespace=namespace)
+        await server.call("delete", f"sys/auth/{current_path.rstrip('/')}", namespace=namespace)
         [id_] = (await server.call("list", "sys/deletions", namespace=namespace)).data["keys"]
         restored = await server.call("update", f"sys/deletions/{id_}/restore", {"path": path}, namespace=namespace)
         assert restored.data == {"path": point}
@@ -162,11 +166,13 @@ async def test_an_engine_does_not_get_among_the_auth_methods(server, path):
     ("mine", "sys/remount", ("sys/mounts/mine",)),
 ])  # fmt: skip
 async def test_who_restores_a_mount_may_also_enable_and_move_it(server, path, missing, rules):
-    """Otherwise, secrets could be restored to where somebody reads them who could not read them before."""
+    """Otherwise, a caller could restore secrets to a path that is readable by users who had no access before."""
     await write(server, "one")
     id_ = await disabled(server)
-    for name, places in {"few": ("sys/deletions/*", "mine/*", *rules), "more": (missing,)}.items():
-        text = "".join(f'path "{each}" {{ capabilities = ["create", "read", "update", "sudo"] }}\n' for each in places)
+    for name, paths in {"few": ("sys/deletions/*", "mine/*", *rules), "more": (missing,)}.items():
+        text = "".join(
+            f'path "{rule_path}" {{ capabilities = ["create", "read", "update", "sudo"] }}\n' for rule_path in paths
+        )
         await server.policy(name, text)
     request = "update", f"sys/deletions/{id_}/restore", {"path": path} if path else {}
     with pytest.raises(PermissionDenied, match=f"needs the capability update for {missing}"):
@@ -218,16 +224,19 @@ async def test_namespaces_restore_only_their_own_mounts(server):
 async def test_a_namespace_above_shows_disabled_mounts_to_who_may_list_them_below(server):
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"}, namespace="team/")
-    own = await disabled(server)
+    deletion_id = await disabled(server)
     await server.call("delete", "sys/mounts/kv-v2", namespace="team/")
     for name, path in ("here", "sys/deletions"), ("below", "team/sys/deletions"):
         await server.policy(name, f'path "{path}" {{ capabilities = ["list"] }}')
     here, both = await server.token(["here"]), await server.token(["here", "below"])
-    assert (await server.call("list", "sys/deletions", token=here)).data["keys"] == [own]
-    shown = (await server.call("list", "sys/deletions", token=both)).data["key_info"].values()
-    assert {each["path"]: "restorable_until" in each for each in shown} == {"kv-v2/": True, "team/kv-v2/": False}
+    assert (await server.call("list", "sys/deletions", token=here)).data["keys"] == [deletion_id]
+    deletions = (await server.call("list", "sys/deletions", token=both)).data["key_info"].values()
+    assert {deletion["path"]: "restorable_until" in deletion for deletion in deletions} == {
+        "kv-v2/": True,
+        "team/kv-v2/": False,
+    }
     await server.call("update", "sys/namespaces/api-lock/lock/team")
-    assert (await server.call("list", "sys/deletions", token=both)).data["keys"] == [own]
+    assert (await server.call("list", "sys/deletions", token=both)).data["keys"] == [deletion_id]
 
 
 async def test_disabled_mounts_end_with_their_namespace(server):

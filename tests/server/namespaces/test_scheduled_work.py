@@ -1,4 +1,4 @@
-"""Engines are called when what they have scheduled is due: the rotation of transit keys, here."""
+"""Engines are called when their scheduled work is due. These tests use the rotation of transit keys."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ async def server():
     await server.seal()
 
 
-async def _versions(server, path=_KEY, **more):
-    return (await server.call("read", path, **more)).data["latest_version"]
+async def _versions(server, path=_KEY, **options):
+    return (await server.call("read", path, **options)).data["latest_version"]
 
 
 async def test_scheduled_work_runs_once(server):
@@ -76,7 +76,7 @@ async def test_failed_work_is_retried(server, monkeypatch, caplog):
     engine = server.tenant.router.get("transit/").engine
     new_version = engine.new_version
 
-    async def broken(*args, **more):
+    async def broken(*args, **options):
         raise ValueError("no entropy")
 
     monkeypatch.setattr(engine, "new_version", broken)

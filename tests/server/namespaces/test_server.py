@@ -1,4 +1,6 @@
-"""A request can outlast the namespaces that it began in. It must not use what the server has discarded since."""
+"""A request can outlive the namespace state that it started with, and must not use state that the server has since
+discarded.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The plugins that a dev server registers by itself."""
+"""A dev server registers the plugins in its plugin directory automatically."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def directory(tmp_path):
 async def test_every_program_that_works_is_registered(directory, caplog):
     server = await Server(plugin_directory=str(directory)).start()
     await register_plugins(server.core, server.root)
-    found = (await server.call("read", "sys/plugins/catalog")).data["detailed"]
-    assert [(each["type"], each["name"]) for each in found if "sha256" in each] == [("secret", "rooms")]
+    catalog = (await server.call("read", "sys/plugins/catalog")).data["detailed"]
+    assert [(plugin["type"], plugin["name"]) for plugin in catalog if "sha256" in plugin] == [("secret", "rooms")]
     assert "broken is not registered" in caplog.text
     await server.call("update", "sys/mounts/rooms", {"type": "rooms"})
     await server.seal()

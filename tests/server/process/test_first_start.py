@@ -1,4 +1,4 @@
-"""A new server sets itself up by its configuration, once, and goes on where it was stopped."""
+"""A new server initializes itself from its configuration once, and resumes if it was interrupted."""
 
 from __future__ import annotations
 
@@ -123,7 +123,7 @@ initialize "a" {
 
 @pytest.fixture
 def configured(tmp_path):
-    """Of a text, as the server reads it."""
+    """Return a function that loads and validates configuration text as the server does."""
     numbers = itertools.count()
 
     def read(text: str) -> ServerConfig:
@@ -145,7 +145,7 @@ def config(configured):
 
 
 class Started:
-    """A process on ``store``, from its start on."""
+    """Simulates a server process on ``store``, including self-initialization at startup."""
 
     def __init__(self, config: ServerConfig, store: InmemStore) -> None:
         self.core = Core(config, store, make_seal(config), clock=FakeClock())
@@ -170,14 +170,14 @@ async def test_a_new_server_is_ready_for_its_users_and_nobody_else(config, monke
     token = await server.login()
     await server.ask("update", "secret/a", token, value="1")
     accessors = (await server.ask("list", "auth/token/accessors/", token)).data["keys"]
-    assert len(accessors) == 2  # of the two logins: the root token is gone
+    assert len(accessors) == 2  # These belong to the two logins. The root token was revoked.
     await server.core.stop()
-    again = await Started(config, store).start()
-    answer = await again.ask("read", "secret/a", await again.login())
-    assert orjson.loads(orjson.dumps(answer.data)) == {"value": "1"}
+    restarted = await Started(config, store).start()
+    response = await restarted.ask("read", "secret/a", await restarted.login())
+    assert orjson.loads(orjson.dumps(response.data)) == {"value": "1"}
     assert "initialized automatically" in caplog.text
     assert "hunter2" not in caplog.text
-    await again.core.stop()
+    await restarted.core.stop()
 
 
 async def test_a_request_that_failed_is_answered_once_it_is_mended(config, monkeypatch, caplog):
@@ -188,22 +188,22 @@ async def test_a_request_that_failed_is_answered_once_it_is_mended(config, monke
         await server.login()
     await server.core.stop()
     monkeypatch.setenv("ADMIN_PASSWORD", "hunter2")
-    again = await Started(config, store).start()
-    token = await again.login()
-    assert (await again.ask("read", "sys/mounts", token)).data["secret/"]["type"] == "kv"
-    assert len((await again.ask("list", "auth/token/accessors/", token)).data["keys"]) == 2  # no root token is left
-    await again.core.stop()
+    restarted = await Started(config, store).start()
+    token = await restarted.login()
+    assert (await restarted.ask("read", "sys/mounts", token)).data["secret/"]["type"] == "kv"
+    assert len((await restarted.ask("list", "auth/token/accessors/", token)).data["keys"]) == 2  # no root token is left
+    await restarted.core.stop()
 
 
 async def test_no_root_token_is_left_after_a_failure(config):
-    """The requests may be gone from the configuration at the next start."""
+    """The requests may have been removed from the configuration by the next start."""
     server = await Started(config, store := InmemStore()).start()
     assert not [key for key in store.copy() if "/token/id/" in key]
     await server.core.stop()
 
 
 class Recorded(InmemStore):
-    """Remembers its content after each commit, as a crash could leave it."""
+    """A store that saves a copy of its contents after each commit, as a crash could leave them."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -224,12 +224,12 @@ async def test_a_start_that_a_crash_cut_short_is_completed(configured, caplog):
         store = InmemStore()
         store.replace(state)
         server = await Started(config, store).start()
-        answer = await server.ask("read", "secret/a", "admin's")
-        assert orjson.loads(orjson.dumps(answer.data)) == {"value": "1"}
+        response = await server.ask("read", "secret/a", "admin's")
+        assert orjson.loads(orjson.dumps(response.data)) == {"value": "1"}
         accessors = (await server.ask("list", "auth/token/accessors/", "admin's")).data["keys"]
-        assert len(accessors) == 1  # no root token that nobody knows
+        assert len(accessors) == 1  # No orphaned root token is left.
         await server.core.stop()
-    assert not [each for each in caplog.records if each.levelname == "ERROR"]
+    assert not [record for record in caplog.records if record.levelname == "ERROR"]
 
 
 async def test_a_new_server_can_be_described_in_files(configured, tmp_path, caplog):
@@ -241,25 +241,26 @@ async def test_a_new_server_can_be_described_in_files(configured, tmp_path, capl
     assert 'initialize "home", request "apply": people.yaml:2: password begins with @' in caplog.text
     await server.core.stop()
     await asyncio.to_thread(files.write_text, people % "hunter2")
-    again = await Started(config, store).start()
+    restarted = await Started(config, store).start()
     assert not [key for key in store.copy() if "/token/id/" in key]
-    assert await again.login()
-    await again.core.stop()
+    assert await restarted.login()
+    await restarted.core.stop()
 
 
 async def test_a_forgotten_password(config, monkeypatch):
-    """There are no recovery shares yet, and the configuration can set the password again."""
+    """Without recovery shares, rerunning a request from the configuration is the way to reset the password."""
     monkeypatch.setenv("ADMIN_PASSWORD", "hunter2")
     server = await Started(config, store := InmemStore()).start()
     token = await server.login()
     await server.ask("update", "auth/userpass/users/admin", token, password="forgotten")
-    for _ in range(5):  # until the lockout
+    for _ in range(5):  # Fail until the user is locked out.
         with pytest.raises(CaveauError):
             await server.login()
     await server.core.stop()
     server = await Started(replace(config, asked_again=("people/admin",)), store).start()
     token = await server.login()
-    assert len((await server.ask("list", "auth/token/accessors/", token)).data["keys"]) == 3  # all of them of logins
+    # All of them belong to logins.
+    assert len((await server.ask("list", "auth/token/accessors/", token)).data["keys"]) == 3
     await server.core.stop()
     with pytest.raises(ConfigError, match="no such request"):
         check(replace(config, asked_again=("people/nobody",)))
@@ -303,7 +304,7 @@ async def test_a_password_file_that_ends_with_a_line_break(configured, tmp_path,
     server = await Started(await asyncio.to_thread(configured, text), InmemStore()).start()
     assert f"{file} ends with a line break" in caplog.text
     login = await server.ask("update", "auth/userpass/login/admin", password="hunter2\r\n")
-    assert login.auth is not None  # as with OpenBao
+    assert login.auth is not None  # OpenBao also keeps the line break.
     await server.core.stop()
 
 

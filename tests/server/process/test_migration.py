@@ -64,27 +64,29 @@ class Stop(Exception):
 
 
 def stop_after(count: int) -> Callable[[int, str], None]:
-    def told(copied: int, last: str) -> None:
+    """Return a progress callback that raises ``Stop`` once ``count`` entries have been copied."""
+
+    def on_progress(copied: int, last: str) -> None:
         if copied >= count:
             raise Stop
 
-    return told
+    return on_progress
 
 
 @pytest.mark.parametrize("parallel", [1, 7])
 async def test_everything_is_copied_as_it_is(plan: Callable[..., Plan], parallel: int) -> None:
-    made = plan()
-    await fill(made.source)
-    assert (await migration.run(made, parallel=parallel)).total() == len(ENTRIES)
-    assert await everything(made.destination) == ENTRIES
-    assert await everything(made.source) == ENTRIES
+    migration_plan = plan()
+    await fill(migration_plan.source)
+    assert (await migration.run(migration_plan, parallel=parallel)).total() == len(ENTRIES)
+    assert await everything(migration_plan.destination) == ENTRIES
+    assert await everything(migration_plan.source) == ENTRIES
 
 
 async def test_entries_that_are_missing_at_the_end_are_named(
     plan: Callable[..., Plan], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    made, lost = plan(), "namespaces/root/logical/0007/a"
-    await fill(made.source)
+    migration_plan, lost = plan(), "namespaces/root/logical/0007/a"
+    await fill(migration_plan.source)
     read = migration._read
 
     async def read_less(*arguments: Any) -> dict[str, bytes]:
@@ -92,8 +94,8 @@ async def test_entries_that_are_missing_at_the_end_are_named(
 
     monkeypatch.setattr(migration, "_read", read_less)
     with pytest.raises(StoreError, match=f"lacks 1 of 300 entries of secrets engines, such as {lost}"):
-        await migration.run(made)
-    async with opened(made.destination) as store:
+        await migration.run(migration_plan)
+    async with opened(migration_plan.destination) as store:
         with pytest.raises(StoreError, match="not finished"):
             await migration.check(store)
 
@@ -103,9 +105,9 @@ async def test_between_sqlite_and_postgresql_and_back(
     plan: Callable[..., Plan], postgresql_url: str, tmp_path: Path
 ) -> None:
     database = StorageConfig(type="postgresql", options={"connection_url": postgresql_url, "ha_enabled": "true"})
-    there = plan(destination=database)
-    await fill(there.source)
-    assert (await migration.run(there)).total() == len(ENTRIES)
+    forward = plan(destination=database)
+    await fill(forward.source)
+    assert (await migration.run(forward)).total() == len(ENTRIES)
     back = plan(source=database)
     assert (await migration.run(back)).total() == len(ENTRIES)
     assert await everything(back.destination) == ENTRIES
@@ -116,52 +118,52 @@ async def test_to_raft(plan: Callable[..., Plan], tmp_path: Path) -> None:
     await fill(plan().source)
     with pytest.raises(InvalidRequest, match="cluster_addr"):
         await migration.run(plan(destination=raft))
-    made = plan(destination=raft, address="https://127.0.0.1:8201")
-    assert (await migration.run(made)).total() == len(ENTRIES)
-    assert await everything(made.destination) == ENTRIES
+    migration_plan = plan(destination=raft, address="https://127.0.0.1:8201")
+    assert (await migration.run(migration_plan)).total() == len(ENTRIES)
+    assert await everything(migration_plan.destination) == ENTRIES
 
 
 @pytest.mark.parametrize("count", [1, 400, 2000])
 async def test_goes_on_where_it_was(plan: Callable[..., Plan], count: int) -> None:
-    made = plan()
-    await fill(made.source)
+    migration_plan = plan()
+    await fill(migration_plan.source)
     with pytest.raises(Stop):
-        await migration.run(made, told=stop_after(count))
-    for each in (made.source, made.destination):
-        async with opened(each) as store:
+        await migration.run(migration_plan, told=stop_after(count))
+    for storage in (migration_plan.source, migration_plan.destination):
+        async with opened(storage) as store:
             with pytest.raises(StoreError, match="not finished"):
                 await migration.check(store)
     copied: list[int] = []
-    assert (await migration.run(made, told=lambda number, _: copied.append(number))).total() == len(ENTRIES)
+    assert (await migration.run(migration_plan, told=lambda number, _: copied.append(number))).total() == len(ENTRIES)
     assert 0 < copied[-1] <= len(ENTRIES) - count
-    assert await everything(made.destination) == ENTRIES
-    assert NOTE not in await everything(made.source)
+    assert await everything(migration_plan.destination) == ENTRIES
+    assert NOTE not in await everything(migration_plan.source)
 
 
 async def test_giving_up_empties_the_destination(plan: Callable[..., Plan]) -> None:
-    made = plan()
-    await fill(made.source)
+    migration_plan = plan()
+    await fill(migration_plan.source)
     with pytest.raises(Stop):
-        await migration.run(made, told=stop_after(1))
-    assert await migration.reset(made) > 0
-    assert await everything(made.destination) == {}
-    assert await everything(made.source) == ENTRIES
-    assert await migration.reset(made) == 0
+        await migration.run(migration_plan, told=stop_after(1))
+    assert await migration.reset(migration_plan) > 0
+    assert await everything(migration_plan.destination) == {}
+    assert await everything(migration_plan.source) == ENTRIES
+    assert await migration.reset(migration_plan) == 0
 
 
 async def test_a_reset_leaves_what_no_migration_wrote(plan: Callable[..., Plan]) -> None:
-    made = plan()
-    await fill(made.destination)
-    await migration.reset(made)
-    assert await everything(made.destination) == ENTRIES
+    migration_plan = plan()
+    await fill(migration_plan.destination)
+    await migration.reset(migration_plan)
+    assert await everything(migration_plan.destination) == ENTRIES
 
 
 async def test_a_destination_with_data_is_refused(plan: Callable[..., Plan]) -> None:
-    made = plan()
-    await fill(made.destination)
+    migration_plan = plan()
+    await fill(migration_plan.destination)
     with pytest.raises(StoreError, match="is not empty"):
-        await migration.run(made)
-    assert await everything(made.source) == {}
+        await migration.run(migration_plan)
+    assert await everything(migration_plan.source) == {}
 
 
 async def test_an_unfinished_migration_from_another_store_is_not_continued(
@@ -188,10 +190,10 @@ async def test_a_source_in_use_is_refused(plan: Callable[..., Plan], tmp_path: P
 
 @pytest.mark.parametrize("start", ["many/2", "a/", "é", "zzz"])
 async def test_from_a_key_on(plan: Callable[..., Plan], start: str) -> None:
-    made = plan()
-    await fill(made.source)
-    await migration.run(made, start=start)
-    assert await everything(made.destination) == {k: v for k, v in ENTRIES.items() if k >= start}
+    migration_plan = plan()
+    await fill(migration_plan.source)
+    await migration.run(migration_plan, start=start)
+    assert await everything(migration_plan.destination) == {k: v for k, v in ENTRIES.items() if k >= start}
 
 
 @pytest.mark.parametrize(

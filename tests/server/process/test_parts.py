@@ -1,4 +1,4 @@
-"""A configuration is called good only if a server can be made of it."""
+"""A configuration passes validation only if a server can be built from it."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def make_all(config) -> None:
 )
 def test_problems_are_the_errors_with_which_a_server_would_not_start(configured, tmp_path, text, problem):
     config = configured(LISTENER + text)
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as error:
         make_all(config)
-    assert list(problems(config)) == [str(refused.value)]
-    assert str(refused.value).startswith(problem)
-    assert [each.name for each in tmp_path.iterdir()] == ["f"]
+    assert list(problems(config)) == [str(error.value)]
+    assert str(error.value).startswith(problem)
+    assert [file.name for file in tmp_path.iterdir()] == ["f"]
 
 
 def test_ciphers_are_looked_at_without_certificates(configured):

@@ -1,4 +1,4 @@
-"""The real command: start, answer, reload, stop, and what it says when it cannot."""
+"""The real ``caveau server`` command: startup, serving, reload, shutdown, and error messages."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_dev_server(start, tmp_path):
     port = port_of(run)
     assert f"export VAULT_ADDR='http://127.0.0.1:{port}'" in run.out
     assert "Root Token: root\n" in run.out
-    for name in ("Vault", "OpenBao"):  # for which tests with containers wait
+    for name in ("Vault", "OpenBao"):  # Container-based tests wait for these lines.
         assert f"==> {name} server started! Log data will stream in below:\n" in run.out
     assert re.search(r"^Unseal Key: [A-Za-z0-9+/=]{44}$", run.out, re.MULTILINE)
     assert get(port, "/v1/sys/mounts/secret/tune", "root")[0] == 200
@@ -126,10 +126,10 @@ def test_dev_with_a_configuration_has_its_listeners_too(start, tmp_path):
 
 
 def test_dev_tls(start, tmp_path):
-    folder = tmp_path / "certs"
-    run = start(*DEV, "-dev-tls", f"-dev-tls-cert-dir={folder}", "-dev-tls-san=vault.test").started()
+    directory = tmp_path / "certs"
+    run = start(*DEV, "-dev-tls", f"-dev-tls-cert-dir={directory}", "-dev-tls-san=vault.test").started()
     run.wait_for(lambda: "VAULT_CACERT" in run.out)
-    context = ssl.create_default_context(cafile=str(folder / "vault-ca.pem"))
+    context = ssl.create_default_context(cafile=str(directory / "vault-ca.pem"))
     context.verify_flags |= ssl.VERIFY_X509_STRICT
     assert get(port_of(run), "/v1/sys/mounts", "root", context)[0] == 200
     with (
@@ -137,7 +137,7 @@ def test_dev_tls(start, tmp_path):
         context.wrap_socket(raw, server_hostname="vault.test") as wrapped,
     ):
         assert wrapped.version() == "TLSv1.3"
-    assert stat.S_IMODE((folder / "vault-key.pem").stat().st_mode) == 0o600
+    assert stat.S_IMODE((directory / "vault-key.pem").stat().st_mode) == 0o600
     assert run.end() == 0
 
 
@@ -151,10 +151,10 @@ def test_dev_tls_for_a_name_with_other_letters(tmp_path):
 def test_dev_tls_in_a_temporary_folder_is_cleaned_up(start):
     run = start(*DEV, "-dev-tls").started()
     run.wait_for(lambda: "VAULT_CACERT" in run.out)
-    folder = Path(re.search(r"VAULT_CACERT='([^']+)'", run.out)[1]).parent
-    assert folder.is_dir()
+    directory = Path(re.search(r"VAULT_CACERT='([^']+)'", run.out)[1]).parent
+    assert directory.is_dir()
     assert run.end() == 0
-    assert not folder.exists()
+    assert not directory.exists()
 
 
 @pytest.mark.slow
@@ -164,10 +164,11 @@ def test_dev_persist_survives_a_kill_at_its_first_start(start, tmp_path, wait_fo
     flags = (f"-dev-persist={kept}", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token")
     kept.mkdir(mode=0o700)
     for unfinished in ("dev-init-begun", "dev-keys.json"):
-        (kept / f"{unfinished}.1.new").touch()  # as left by a kill while the file is written
+        (kept / f"{unfinished}.1.new").touch()  # A kill while writing the file leaves this behind.
     for _ in range(2):
         run = start(*flags)
-        run.wait_for(lambda: (kept / wait_for).exists() or (kept / "dev-keys.json").exists())  # some are there briefly
+        # Some of these files exist only briefly.
+        run.wait_for(lambda: (kept / wait_for).exists() or (kept / "dev-keys.json").exists())
         run.process.kill()
         run.process.wait()
     run = start(*flags).started()
@@ -188,7 +189,8 @@ def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
     assert cluster["root_token"] == token
     assert cluster["nodes"] == [{"api_address": f"http://127.0.0.1:{port_of(first)}"}]
     assert first.end() == 0
-    assert not (tmp_path / "run0" / "c.json").exists()  # a test suite that waits for the next server must not find it
+    # A test suite that waits for the next server must not find a stale file.
+    assert not (tmp_path / "run0" / "c.json").exists()
     (tmp_path / "seed.json").write_text('{"secret/a": {"b": "c"}}')
     second = start(*flags, f"-dev-seed={tmp_path}/seed.json").started()
     assert "-dev-seed is ignored" in second.log
@@ -213,7 +215,7 @@ def test_dev_persist_unseals_itself_after_a_rekey_and_after_a_restore(start, tmp
     first = json.loads((tmp_path / "kept" / "dev-keys.json").read_text())["unseal_key"]
     nonce = client.sys.start_rekey(secret_shares=3, secret_threshold=2)["nonce"]
     assert client.sys.rekey(first, nonce)["complete"]
-    run.process.kill()  # nothing is left to do for its end
+    run.process.kill()  # The new keys must already be saved, without a clean shutdown.
     run.process.wait()
 
     run, client = begin()
@@ -246,7 +248,7 @@ def test_dev_persist_keeps_the_key_of_a_restored_server(start, tmp_path):
 
 
 def test_a_pid_file_that_is_a_device_stays_one(tmp_path):
-    """As ``/dev/null`` is, for those who want none."""
+    """Users who want no PID file may set it to ``/dev/null``."""
     pipe = tmp_path / "pid"
     os.mkfifo(pipe)
     pipe.chmod(0o622)
@@ -303,7 +305,7 @@ def test_sighup_reloads_certificates_level_headers_and_log_file(start, tmp_path,
     run.wait_for(lambda: get(port, "/v1/sys/seal-status", context=context)[2].get("X-Test") == "yes")
     assert serial() == fresh.serial
     run.wait_for(lambda: "completed_request: " in run.log)
-    run.wait_for(lambda: "[INFO]  process: reloaded" in run.log)  # the file's level wins over -log-level=error
+    run.wait_for(lambda: "[INFO]  process: reloaded" in run.log)  # The level in the file overrides -log-level=error.
     assert log_file.exists()
     pair.cert.write_text("rubbish")
     (tmp_path / "server.hcl").write_text("mistake = 1")
@@ -312,7 +314,8 @@ def test_sighup_reloads_certificates_level_headers_and_log_file(start, tmp_path,
     assert 'unknown directive "mistake"' in run.log
     run.wait_for(lambda: run.log.count("[INFO]  process: reloaded") == 2)
     assert get(port, "/v1/sys/seal-status", context=context)[2]["X-Test"] == "yes"
-    run.wait_for(lambda: "the old certificates stay in use" in log_file.read_text())  # written after the console
+    # The file is written after the console.
+    run.wait_for(lambda: "the old certificates stay in use" in log_file.read_text())
     assert serial() == fresh.serial
     assert run.end() == 0
 
@@ -325,7 +328,7 @@ def test_the_log_warns_if_key_share_operations_need_no_token(start, tmp_path, se
 
 
 def test_sighup_lets_holders_of_key_shares_in_again(start, tmp_path):
-    """They have lost every token, and the server needs one for a new root token."""
+    """The operators have lost every token, and the server requires one to generate a root token."""
     file = tmp_path / "server.hcl"
     run = start(config(file, "enable_unauthenticated_access = []")).started()
     port = port_of(run)
@@ -342,8 +345,8 @@ def test_sighup_lets_holders_of_key_shares_in_again(start, tmp_path):
     run.process.send_signal(signal.SIGHUP)
     run.wait_for(lambda: get(port, "/v1/sys/generate-root/attempt")[0] == 200)
     attempt = put("generate-root/attempt")
-    made = put("generate-root/update", key=key, nonce=attempt["nonce"])
-    token = put("decode-token", encoded_token=made["encoded_token"], otp=attempt["otp"])["data"]["token"]
+    generated = put("generate-root/update", key=key, nonce=attempt["nonce"])
+    token = put("decode-token", encoded_token=generated["encoded_token"], otp=attempt["otp"])["data"]["token"]
     assert get(port, "/v1/auth/token/lookup-self", token)[1]["data"]["policies"] == ["root"]
     assert get(port, "/v1/sys/rekey/init")[0] == 403
     assert run.end() == 0
@@ -377,8 +380,8 @@ def test_a_reload_with_an_audit_device_that_cannot_be_created_changes_nothing(st
         file.write_text(text)
         run.process.send_signal(signal.SIGHUP)
         run.wait_for(lambda number=number: run.log.count("[INFO]  process: reloaded") == number)
-        status, answer, _ = get(port_of(run), "/v1/sys/audit", "root")
-        assert (status, [*answer["data"]]) == (200, ["main/"])
+        status, response, _ = get(port_of(run), "/v1/sys/audit", "root")
+        assert (status, [*response["data"]]) == (200, ["main/"])
     assert "file_path is required" in run.log
     assert run.end() == 0
 
@@ -389,7 +392,7 @@ def test_signals_before_the_configuration_is_read(start, tmp_path, number):
     text, pipe = (tmp_path / "server.hcl").read_text(), tmp_path / "pipe.hcl"
     os.mkfifo(pipe)
     run = start(f"-config={pipe}")
-    with pipe.open("w") as writer:  # the server has opened it too
+    with pipe.open("w") as writer:  # This blocks until the server has opened the pipe too.
         run.process.send_signal(number)
         writer.write(text)
     if number == signal.SIGHUP:
@@ -404,7 +407,7 @@ def test_signals_before_the_configuration_is_read(start, tmp_path, number):
 
 @pytest.mark.parametrize("full", [True, False])
 def test_the_server_works_while_its_output_cannot_be_written(start, tmp_path, full):
-    """The disk with the output is full, or the program that read it has ended."""
+    """Either the disk with the output is full, or the process that read the output has exited."""
     reader, writer = os.pipe()
     os.close(reader)
     if full:
@@ -434,7 +437,7 @@ def test_systemd_learns_the_state_of_the_server(start, tmp_path):
 
 @pytest.fixture
 def fail(capsys, monkeypatch, tmp_path):
-    """Run the command in this process and give what it says on standard error; it is to fail with code 1."""
+    """Yield a function that runs the command in this process, expects exit code 1, and returns its standard error."""
     root, level = logging.getLogger(), logging.getLogger("caveau").level
     handlers, raises, interval = list(root.handlers), logging.raiseExceptions, sys.getswitchinterval()
     monkeypatch.chdir(tmp_path)
@@ -443,18 +446,18 @@ def fail(capsys, monkeypatch, tmp_path):
 
     def fail(*arguments: str) -> str:
         assert main(["server", *arguments]) == 1
-        said = capsys.readouterr().err
-        assert "Traceback" not in said
-        return said
+        stderr = capsys.readouterr().err
+        assert "Traceback" not in stderr
+        return stderr
 
     yield fail
-    for handler in [each for each in root.handlers if each not in handlers]:
+    for handler in [candidate for candidate in root.handlers if candidate not in handlers]:
         root.removeHandler(handler)
         handler.close()
     logging.getLogger("caveau").setLevel(level)
     logging.raiseExceptions = raises
     sys.setswitchinterval(interval)
-    gc.enable()  # a server that starts does without it
+    gc.enable()  # The server disables garbage collection during startup.
 
 
 @pytest.mark.advisory("GHSA-34fc-gh42-pj53")
@@ -478,10 +481,10 @@ def test_wrong_arguments_end_with_a_message_and_exit_code_1(fail, arguments, mes
 
 
 def test_flags_without_effect_do_not_prevent_a_start(fail):
-    said = fail("-experiment=events.alpha1", "-pprof-dump-dir=/tmp", "-config=missing.hcl")
-    assert "-experiment has no effect" in said
-    assert "-pprof-dump-dir has no effect" in said
-    assert "missing.hcl: no such file" in said
+    stderr = fail("-experiment=events.alpha1", "-pprof-dump-dir=/tmp", "-config=missing.hcl")
+    assert "-experiment has no effect" in stderr
+    assert "-pprof-dump-dir has no effect" in stderr
+    assert "missing.hcl: no such file" in stderr
 
 
 TCP = 'listener "tcp" {\n address = "127.0.0.1:0"\n tls_disable = 1\n}\n'
@@ -508,9 +511,9 @@ def test_packages_that_are_missing_are_named(fail, tmp_path, monkeypatch):
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "asyncpg", None)
     (tmp_path / "server.hcl").write_text(TCP + 'storage "postgresql" { connection_url = "postgres://db/x" }')
-    said = fail("-config=server.hcl")
+    stderr = fail("-config=server.hcl")
     message = "needs packages that are not installed: pip install 'caveau[postgresql]'"
-    assert said == f'Error: server.hcl:5: storage "postgresql" {message}\n'
+    assert stderr == f'Error: server.hcl:5: storage "postgresql" {message}\n'
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "raft"])
@@ -532,8 +535,8 @@ def test_a_store_that_was_not_migrated_whole(fail, tmp_path, kind):
 def test_an_address_in_use_is_reported(fail):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
-        said = fail("-dev", f"-dev-listen-address={address}")
-    assert f"-dev-listen-address: cannot listen on {address}: another program listens there" in said
+        stderr = fail("-dev", f"-dev-listen-address={address}")
+    assert f"-dev-listen-address: cannot listen on {address}: another program listens there" in stderr
 
 
 def test_dev_persist_spares_the_store_of_a_server_that_is_just_starting(fail, tmp_path):
@@ -559,9 +562,9 @@ def test_a_directory_that_does_not_fit_dev_persist(fail, tmp_path):
     keys.chmod(0o644)
     assert "chmod 600" in fail(*flags)
     keys.chmod(0o600)
-    said = fail(*flags, "-dev-root-token-id=other")
-    assert "was created with another root token" in said
-    assert "hvs.one" not in said
+    stderr = fail(*flags, "-dev-root-token-id=other")
+    assert "was created with another root token" in stderr
+    assert "hvs.one" not in stderr
     keys.write_text("[")
     assert "damaged or not readable" in fail(*flags)
 
@@ -574,7 +577,7 @@ def test_requests_in_flight_are_answered_before_the_end(start):
             f"POST /v1/secret/data/x HTTP/1.1\r\nHost: h\r\nX-Vault-Token: root\r\nContent-Length: {len(body)}\r\n\r\n"
         )
         client.sendall(head.encode() + body[:5])
-        # A whole request behind the half one: once it is answered, the server has read both.
+        # Send a complete request after the partial one. Once it returns, the server has read both.
         assert get(port_of(run), "/v1/sys/seal-status")[0] == 200
         run.process.send_signal(signal.SIGTERM)
         run.wait_for(lambda: "shutdown triggered" in run.out)

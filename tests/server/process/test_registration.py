@@ -21,13 +21,13 @@ POD = "secrets/caveau-0"
 
 @pytest.fixture(scope="module")
 def shared():
-    with kubernetes_api() as made:
-        yield made
+    with kubernetes_api() as fake_api:
+        yield fake_api
 
 
 @pytest.fixture
 def api(shared, tmp_path, monkeypatch) -> Api:
-    """Its files are in this pod, and its address in the environment."""
+    """Return the fake API server, with the service account files and environment variables of a pod set up for it."""
     shared.down, shared.pods = False, {POD: {"app": "caveau"}}
     for name, text in (("ca.crt", shared.ca), ("token", shared.token("secrets", "caveau")), ("namespace", "secrets")):
         (tmp_path / name).write_text(text + "\n")
@@ -58,7 +58,7 @@ async def test_the_labels_follow_the_state_of_the_server(api, caplog):
     api.down = True
     await server.seal()
     await until(lambda: "the API server answered 500: etcdserver: request timed out" in caplog.text)
-    await server.unseal()  # nothing waits for the API server
+    await server.unseal()  # Unsealing does not wait for the API server.
     await server.seal()
     assert labels(api)["active"] == "true"
     api.down = False
@@ -86,7 +86,7 @@ async def test_the_log_says_why_the_pod_has_no_labels(api, caplog, monkeypatch, 
     keeping = asyncio.create_task(registered.keep())
     await until(lambda: reason in caplog.text)
     keeping.cancel()
-    await registered.leave()  # has nothing to take back
+    await registered.leave()  # There are no labels to reset.
 
 
 def test_the_pod_is_named_in_the_configuration_or_by_the_environment(tmp_path):

@@ -1,4 +1,4 @@
-"""A server with a seal of its own opens by itself, if necessary later."""
+"""Auto-unseal is retried until it succeeds."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from caveau.server.process import process
 
 
 class Core:
-    """Can be unsealed after these failures."""
+    """A fake core that raises each of ``failures`` in turn before it unseals."""
 
     def __init__(self, *failures: Exception) -> None:
         self._failures = iter(failures)

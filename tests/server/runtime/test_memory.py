@@ -23,11 +23,11 @@ class Served:
 
 @pytest.mark.slow
 def test_nothing_of_what_served_stays():
-    serves = Served()
-    memory.settle(serves)
-    gone = weakref.ref(serves)
-    del serves
+    state = Served()
+    memory.settle(state)
+    reference = weakref.ref(state)
+    del state
     gc.collect()
-    assert gone() is not None  # the collector is spared it
+    assert reference() is not None  # The object is frozen, so the collector skips it.
     memory.settle(None)
-    assert gone() is None
+    assert reference() is None

@@ -1,4 +1,4 @@
-"""A seal over an in-memory store, with the rest of the server reduced to what it was asked."""
+"""Fixtures for a seal on an in-memory store. The rest of the server is replaced by hooks that record their calls."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from pysequoia import Tsk
 
 
 class SelfOpeningSeal:
-    """A seal with its key at hand, as a key file or a cloud KMS is."""
+    """An auto-unseal seal with a fixed key, standing in for a key file or a cloud KMS."""
 
     type: ClassVar[str] = "static"
 
@@ -53,14 +53,17 @@ class SelfOpeningSeal:
 
 
 def damaged(share: str) -> str:
-    """A wrong share with the number of a real one, its last byte. OpenBao numbers its shares at random: a wrong
-    share with a fixed number is sometimes refused as the duplicate of a share that was given before."""
+    """Return an invalid share that has the index (the last byte) of ``share``.
+
+    OpenBao assigns indexes at random, so an invalid share with a fixed index would sometimes be rejected as a duplicate
+    of an earlier share.
+    """
     return "00" * 32 + share[-2:]
 
 
 @dataclass
 class Node:
-    """One server process: its seal, and what the rest of the server was told."""
+    """One server process: its seal, and a record of the hooks that the seal has called."""
 
     store: Physical
     seal: Seal
@@ -117,16 +120,16 @@ class Node:
     async def _revoke(self, token: str) -> None:
         self.revoked.append(token)
 
-    async def init(self, shares: int = 3, threshold: int = 2, **more: Any) -> list[str]:
-        """Initialize; gives the shares."""
+    async def init(self, shares: int = 3, threshold: int = 2, **params: Any) -> list[str]:
+        """Initialize the server and return its unseal or recovery shares."""
         if self.core.by_shares:
-            answer = await initialize(self.core, secret_shares=shares, secret_threshold=threshold, **more)
-            return list(answer["keys"])
-        answer = await initialize(self.core, recovery_shares=shares, recovery_threshold=threshold, **more)
-        return list(answer["recovery_keys"])
+            response = await initialize(self.core, secret_shares=shares, secret_threshold=threshold, **params)
+            return list(response["keys"])
+        response = await initialize(self.core, recovery_shares=shares, recovery_threshold=threshold, **params)
+        return list(response["recovery_keys"])
 
     async def open(self, shares: int = 3, threshold: int = 2) -> list[str]:
-        """Initialize and unseal; gives the shares."""
+        """Initialize and unseal the server, and return its shares."""
         keys = await self.init(shares, threshold)
         for key in keys[:threshold]:
             await self.core.unseal(key)
@@ -145,7 +148,7 @@ def auto_node() -> Node:
 
 
 class Person:
-    """Somebody with a PGP key: what the server is given, and what only they can do."""
+    """The owner of a PGP key pair. The server gets ``public``, and only ``read`` can decrypt its messages."""
 
     def __init__(self, name: str) -> None:
         self._secret = Tsk.generate(name)

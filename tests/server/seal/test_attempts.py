@@ -89,7 +89,7 @@ def test_encoding_a_token_removes_only_the_padding():
 
 
 def test_decoding_needs_both_parts_and_survives_a_wrong_otp():
-    for given in ({"otp": "aaa"}, {"encoded_token": "AAAA"}):
+    for params in ({"otp": "aaa"}, {"encoded_token": "AAAA"}):
         with pytest.raises(InvalidRequest, match="is empty"):
-            decode_token(**given)
+            decode_token(**params)
     assert decode_token("////", "aaa") == {"token": "\N{REPLACEMENT CHARACTER}" * 3}

@@ -1,4 +1,4 @@
-"""The same walk through a seal's life on OpenBao over HTTP and on ours: same answers, same refusals."""
+"""Runs the same seal lifecycle against OpenBao (over HTTP) and Caveau, and expects the same responses and errors."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ class Bao:
 
     async def __call__(self, method: str, path: str, **body: Any) -> Answer:
         status, text = await asyncio.to_thread(self._request, method, path, json.dumps(body))
-        answer = json.loads(text) if text else None
-        if isinstance(answer, dict) and answer.get("data") is not None:
-            answer = answer["data"]
-        return status, answer
+        response = json.loads(text) if text else None
+        if isinstance(response, dict) and response.get("data") is not None:
+            response = response["data"]
+        return status, response
 
     def _request(self, method: str, path: str, body: str) -> tuple[int, bytes]:
         with contextlib.closing(http.client.HTTPConnection(self._netloc, timeout=20)) as connection:
@@ -104,14 +104,14 @@ class Ours:
 
     async def __call__(self, method: str, path: str, **body: Any) -> Answer:
         try:
-            answer = await self._calls[f"{method} {path}"](**body)
+            response = await self._calls[f"{method} {path}"](**body)
         except CaveauError as error:
             return error.status, {"errors": error.messages}
-        return (204, None) if answer is None else (200, answer)
+        return (204, None) if response is None else (200, response)
 
 
-# What differs on purpose. Vault's names and lengths: build_date, otp_length 28. Mistakes of the caller are
-# 400 here (a Vault client tries a 500 again, and its second try would count as a first share).
+# Intentional differences: Caveau follows Vault in the name build_date and an otp_length of 28. Client errors return
+# 400, because a Vault client retries a 500 and the retry would count as a first share.
 BUILD_KEYS = {"commit_date": "build_date"}
 TEXTS = {
     "root generation already in progress for this namespace": "root generation already in progress",
@@ -124,35 +124,39 @@ SECRET = {"keys", "keys_base64", "recovery_keys", "recovery_keys_base64"}
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-def comparable(answer: Any, key: str = "") -> Any:
-    if isinstance(answer, dict):
-        answer = {BUILD_KEYS.get(name, name): value for name, value in answer.items() if name != "caveau_version"}
-        return {name: comparable(value, key if key in SECRET else name) for name, value in answer.items()}
-    if isinstance(answer, list):
-        return [comparable(item, key) for item in answer]
-    if key in FREE or (key in ("root_token", "encoded_token", "encoded_root_token", "otp", "token") and answer):
-        return type(answer).__name__
+def comparable(response: Any, key: str = "") -> Any:
+    """Normalize a response for comparison, masking random values and intentional differences."""
+    if isinstance(response, dict):
+        response = {BUILD_KEYS.get(name, name): value for name, value in response.items() if name != "caveau_version"}
+        return {name: comparable(value, key if key in SECRET else name) for name, value in response.items()}
+    if isinstance(response, list):
+        return [comparable(item, key) for item in response]
+    if key in FREE or (key in ("root_token", "encoded_token", "encoded_root_token", "otp", "token") and response):
+        return type(response).__name__
     if key in SECRET:
-        return len(answer) if len(answer) <= 66 else "PGP message"
-    if isinstance(answer, str):
+        return len(response) if len(response) <= 66 else "PGP message"
+    if isinstance(response, str):
         for theirs, text in TEXTS.items():
-            answer = answer.replace(theirs, text)
-        answer = re.sub(r"^1 error occurred:\n\t\* (.*)\n\n$", r"\1", answer)
-        answer = re.sub(r"illegal base64 data at input byte \d+", "illegal base64 data", answer)
-        return _UUID.sub("UUID", answer)
-    return answer
+            response = response.replace(theirs, text)
+        response = re.sub(r"^1 error occurred:\n\t\* (.*)\n\n$", r"\1", response)
+        response = re.sub(r"illegal base64 data at input byte \d+", "illegal base64 data", response)
+        return _UUID.sub("UUID", response)
+    return response
 
 
 class Pair:
-    """Makes each request on both, and compares; gives both answers."""
+    """Sends each request to both servers, asserts that the responses match, and returns both."""
 
     def __init__(self, bao: Bao, ours: Ours) -> None:
         self._bao, self._ours = bao, ours
 
     async def __call__(
-        self, method: str, path: str, both: dict[str, Any] | None = None, **each: tuple[Any, Any]
+        self, method: str, path: str, both: dict[str, Any] | None = None, **per_server: tuple[Any, Any]
     ) -> tuple[Any, Any]:
-        bodies = [{**(both or {}), **{name: pair[side] for name, pair in each.items()}} for side in (0, 1)]
+        """Send a request with the parameters in ``both``. Each keyword argument is a pair of values, OpenBao's
+        first.
+        """
+        bodies = [{**(both or {}), **{name: pair[side] for name, pair in per_server.items()}} for side in (0, 1)]
         theirs = await self._bao(method, path, **bodies[0])
         mine = await self._ours(method, path, **bodies[1])
         status = 400 if theirs[0] == 500 else theirs[0]
@@ -174,12 +178,12 @@ def static_bao() -> Iterator[Bao]:
         yield Bao(server)
 
 
-def pairs(answers: tuple[Any, Any], name: str) -> list[tuple[Any, Any]]:
-    return list(zip(answers[0][name], answers[1][name], strict=True))
+def pairs(responses: tuple[Any, Any], name: str) -> list[tuple[Any, Any]]:
+    return list(zip(responses[0][name], responses[1][name], strict=True))
 
 
-def pair(answers: tuple[Any, Any], name: str) -> tuple[Any, Any]:
-    return answers[0][name], answers[1][name]
+def pair(responses: tuple[Any, Any], name: str) -> tuple[Any, Any]:
+    return responses[0][name], responses[1][name]
 
 
 def both_damaged(shares: tuple[str, str]) -> tuple[str, str]:
@@ -188,14 +192,14 @@ def both_damaged(shares: tuple[str, str]) -> tuple[str, str]:
 
 async def test_shamir(bao: Bao) -> None:
     call = Pair(bao, Ours(Node(InmemStore(), ShamirSeal())))
-    made = await _initialize(call)
-    bao.token = made[0]["root_token"]
-    await _unseal(call, made)
+    init = await _initialize(call)
+    bao.token = init[0]["root_token"]
+    await _unseal(call, init)
     await _rotate(call)
-    keys = await _rekey(call, pairs(made, "keys"))
+    keys = await _rekey(call, pairs(init, "keys"))
     key = await _rekey_to_one_share(call, keys)
     await _generate_root(call, key)
-    await call("GET", "rekey-recovery-key/init")  # recovery shares are for other seals
+    await call("GET", "rekey-recovery-key/init")  # Recovery shares exist only with auto-unseal.
     await call("PUT", "rekey-recovery-key/init", ONE_SHARE)
     await call("PUT", "seal")
     await call("PUT", "unseal", key=(key[0][:-2], key[1][:-2]))
@@ -205,7 +209,7 @@ async def test_shamir(bao: Bao) -> None:
 
 ONE_SHARE = {"secret_shares": 1, "secret_threshold": 1}
 SharePair = tuple[str, str]
-"""A share of OpenBao's key, and one of ours."""
+"""A share of OpenBao's key and the corresponding share of Caveau's."""
 
 
 async def _initialize(call: Pair) -> tuple[Any, Any]:
@@ -213,7 +217,7 @@ async def _initialize(call: Pair) -> tuple[Any, Any]:
     await call("GET", "seal-status")
     await call("PUT", "unseal", {"key": "00" * 33})
     await call("PUT", "unseal", {"reset": True})
-    for refused in (
+    for invalid in (
         {},
         {"secret_shares": 1},
         {"secret_shares": 2, "secret_threshold": 3},
@@ -223,15 +227,15 @@ async def _initialize(call: Pair) -> tuple[Any, Any]:
         {"secret_shares": 3, "secret_threshold": 2, "pgp_keys": ["x"]},
         {"secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["x"]},
     ):
-        await call("PUT", "init", refused)
-    made = await call("PUT", "init", {"secret_shares": 3, "secret_threshold": 2, "stored_shares": 1})
+        await call("PUT", "init", invalid)
+    init = await call("PUT", "init", {"secret_shares": 3, "secret_threshold": 2, "stored_shares": 1})
     await call("PUT", "init", {"secret_shares": 3, "secret_threshold": 2})
     await call("GET", "seal-status")
-    return made
+    return init
 
 
-async def _unseal(call: Pair, made: tuple[Any, Any]) -> None:
-    keys = pairs(made, "keys")
+async def _unseal(call: Pair, init: tuple[Any, Any]) -> None:
+    keys = pairs(init, "keys")
     for key in ("", "zz!!", "aabb", "00" * 64):
         await call("PUT", "unseal", {"key": key})
     await call("PUT", "unseal", key=keys[0])
@@ -243,13 +247,13 @@ async def _unseal(call: Pair, made: tuple[Any, Any]) -> None:
     await call("PUT", "unseal", {"key": "00" * 32})
     await call("PUT", "unseal", key=keys[0])
     await call("PUT", "unseal", key=keys[2])
-    await call("PUT", "unseal", key=pairs(made, "keys_base64")[0])
+    await call("PUT", "unseal", key=pairs(init, "keys_base64")[0])
     await call("PUT", "unseal", key=keys[1])
     await call("PUT", "unseal", {"reset": True})
 
 
 async def _rotate(call: Pair) -> None:
-    """New keys for the barrier."""
+    """Rotate the barrier's encryption key and the root key."""
     await call("GET", "key-status")
     await call("PUT", "rotate")
     await call("GET", "key-status")
@@ -267,7 +271,7 @@ async def _rotate(call: Pair) -> None:
 
 
 async def _rekey(call: Pair, keys: list[SharePair]) -> list[SharePair]:
-    """Refusals, a wrong share, and verification. Returns the new shares."""
+    """Rekey with invalid requests, a wrong share and verification, and return the new shares."""
     await call("GET", "rekey/init")
     await call("DELETE", "rekey/init")
     await call("PUT", "rekey/update", {"nonce": "x"}, key=keys[0])
@@ -277,14 +281,14 @@ async def _rekey(call: Pair, keys: list[SharePair]) -> list[SharePair]:
     await call("PUT", "rekey/verify", {"nonce": "x"}, key=keys[0])
     await call("GET", "rekey/backup")
     await call("DELETE", "rekey/backup")
-    for refused in (
+    for invalid in (
         {},
         {"secret_shares": 2, "secret_threshold": 3},
         {"secret_shares": 2, "secret_threshold": 2, "pgp_keys": ["x"]},
         {"secret_shares": 1, "secret_threshold": 1, "pgp_keys": ["x"]},
         {"secret_shares": 2, "secret_threshold": 2, "backup": True},
     ):
-        await call("PUT", "rekey/init", refused)
+        await call("PUT", "rekey/init", invalid)
     config = {"secret_shares": 2, "secret_threshold": 2, "require_verification": True}
     nonce = pair(await call("PUT", "rekey/init", config), "nonce")
     await call("PUT", "rekey/init", config)
@@ -297,8 +301,8 @@ async def _rekey(call: Pair, keys: list[SharePair]) -> list[SharePair]:
     await call("PUT", "rekey/update", key=both_damaged(keys[1]), nonce=nonce)
     await call("GET", "rekey/init")
     await call("PUT", "rekey/update", key=keys[0], nonce=nonce)
-    dealt = await call("PUT", "rekey/update", key=keys[1], nonce=nonce)
-    new, verification = pairs(dealt, "keys"), pair(dealt, "verification_nonce")
+    rekeyed = await call("PUT", "rekey/update", key=keys[1], nonce=nonce)
+    new, verification = pairs(rekeyed, "keys"), pair(rekeyed, "verification_nonce")
     await call("GET", "rekey/init")
     await call("PUT", "rekey/update", key=keys[1], nonce=nonce)
     await call("PUT", "rekey/verify", key=new[0], nonce=nonce)
@@ -313,13 +317,13 @@ async def _rekey(call: Pair, keys: list[SharePair]) -> list[SharePair]:
 
 
 async def _rekey_to_one_share(call: Pair, keys: list[SharePair]) -> SharePair:
-    """Through the paths that only OpenBao has. A single share is the key itself."""
+    """Rekey through the paths that only OpenBao has. A single share is the key itself."""
     await call("GET", "rotate/root/init")
     nonce = pair(await call("POST", "rotate/root/init", ONE_SHARE), "nonce")
     await call("GET", "rotate/root/init")
     await call("POST", "rotate/root/update", key=keys[0], nonce=nonce)
-    dealt = await call("POST", "rotate/root/update", key=keys[1], nonce=nonce)
-    (key,) = pairs(dealt, "keys")
+    rekeyed = await call("POST", "rotate/root/update", key=keys[1], nonce=nonce)
+    (key,) = pairs(rekeyed, "keys")
     return key
 
 
@@ -334,8 +338,8 @@ async def _generate_root(call: Pair, key: SharePair) -> None:
         done = await call(method, f"{prefix}/update", key=key, nonce=nonce)
         encoded, otp = pair(done, "encoded_token"), pair(started, "otp")
         await call("POST", "decode-token", encoded_token=encoded, otp=otp)
-    for refused in ({"encoded_token": "!!", "otp": "x"}, {"otp": "x"}, {"encoded_token": "QQ", "otp": "abc"}):
-        await call("POST", "decode-token", refused)
+    for invalid in ({"encoded_token": "!!", "otp": "x"}, {"otp": "x"}, {"encoded_token": "QQ", "otp": "abc"}):
+        await call("POST", "decode-token", invalid)
     await call("PUT", "generate-root/update", {"nonce": "x"}, key=key)
     await call("PUT", "generate-root/update")
     await call("PUT", "generate-root/attempt", {"otp": "abc"})
@@ -348,9 +352,9 @@ async def test_self_opening_seal(static_bao: Bao) -> None:
     await call("GET", "seal-status")
     await call("PUT", "init", {"secret_shares": 3, "secret_threshold": 2})
     await call("PUT", "init", {"recovery_shares": 2, "recovery_threshold": 1})
-    made = await call("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
-    bao.token = made[0]["root_token"]
-    keys = pairs(made, "recovery_keys")
+    init = await call("PUT", "init", {"recovery_shares": 3, "recovery_threshold": 2})
+    bao.token = init[0]["root_token"]
+    keys = pairs(init, "recovery_keys")
     await call("GET", "seal-status")
     await call("PUT", "unseal", key=keys[0])
     await call("GET", "rekey-recovery-key/init")
@@ -376,45 +380,45 @@ async def test_self_opening_seal(static_bao: Bao) -> None:
 
 
 async def test_our_shares_of_its_key_open_openbao(bao: Bao) -> None:
-    """Its shares combine here, and what we split from that combines there."""
-    made = (await bao("PUT", "init", secret_shares=5, secret_threshold=3))[1]
-    secret = shamir.combine([bytes.fromhex(key) for key in (made["keys"][i] for i in (4, 0, 2))])
-    assert secret == shamir.combine([bytes.fromhex(key) for key in made["keys"]])
+    """Caveau can combine OpenBao's shares, and OpenBao accepts shares that Caveau splits from the result."""
+    init = (await bao("PUT", "init", secret_shares=5, secret_threshold=3))[1]
+    secret = shamir.combine([bytes.fromhex(key) for key in (init["keys"][i] for i in (4, 0, 2))])
+    assert secret == shamir.combine([bytes.fromhex(key) for key in init["keys"]])
     shares = shamir.split(secret, 7, 3)
-    assert not {share.hex() for share in shares} & set(made["keys"])
+    assert not {share.hex() for share in shares} & set(init["keys"])
     for share in (shares[6], shares[1], shares[3]):
         status = (await bao("PUT", "unseal", key=share.hex()))[1]
     assert status["sealed"] is False
 
 
 async def test_pgp(bao: Bao, alice: Person, bob: Person) -> None:
-    """What the owners of the keys read, and where: the same on both."""
+    """Both servers return the same PGP-encrypted values in the same fields."""
     call = Pair(bao, Ours(Node(InmemStore(), ShamirSeal())))
 
-    def readable(answers: tuple[Any, Any]) -> list[tuple[str, str]]:
+    def readable(responses: tuple[Any, Any]) -> list[tuple[str, str]]:
         return [
             (person.read(bytes.fromhex(theirs)), person.read(bytes.fromhex(mine)))
-            for person, (theirs, mine) in zip((alice, bob), pairs(answers, "keys"), strict=True)
+            for person, (theirs, mine) in zip((alice, bob), pairs(responses, "keys"), strict=True)
         ]
 
     keys = {"pgp_keys": [alice.public, bob.public]}
     two = {"secret_shares": 2, "secret_threshold": 2, **keys}
-    made = await call("PUT", "init", two | {"root_token_pgp_key": alice.public})
-    theirs, mine = (alice.read(base64.b64decode(token)) for token in pair(made, "root_token"))
+    init = await call("PUT", "init", two | {"root_token_pgp_key": alice.public})
+    theirs, mine = (alice.read(base64.b64decode(token)) for token in pair(init, "root_token"))
     assert (theirs[:2], mine[:4]) == ("s.", "hvs.")
     bao.token = theirs
-    shares = readable(made)
+    shares = readable(init)
     for share in shares:
         assert [len(text) for text in share] == [66, 66]
         await call("PUT", "unseal", key=share)
 
     nonce = pair(await call("PUT", "rekey/init", two | {"backup": True}), "nonce")
     await call("PUT", "rekey/update", key=shares[0], nonce=nonce)
-    dealt = await call("PUT", "rekey/update", key=shares[1], nonce=nonce)
+    rekeyed = await call("PUT", "rekey/update", key=shares[1], nonce=nonce)
     backups = await call("GET", "rekey/backup")
     for side in (0, 1):
-        assert backups[side]["keys"][bob.fingerprint] == dealt[side]["keys"][1:]
-    shares = readable(dealt)
+        assert backups[side]["keys"][bob.fingerprint] == rekeyed[side]["keys"][1:]
+    shares = readable(rekeyed)
     await call("DELETE", "rekey/backup")
     await call("GET", "rekey/backup")
 

@@ -1,4 +1,4 @@
-"""Root tokens for those who hold the shares, and readable only by who asked for them."""
+"""Share holders can generate a root token, which only the requester can decode."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ async def test_order_of_calls(node: Node) -> None:
 
 async def test_wrong_shares_make_no_token(node: Node) -> None:
     keys = await node.open()
-    made = len(node.tokens)
+    token_count = len(node.tokens)
     nonce = (await node.root.init())["nonce"]
     await node.root.update(keys[0], nonce)
     with pytest.raises(InvalidRequest, match="already been provided during this generation operation"):
@@ -92,7 +92,7 @@ async def test_wrong_shares_make_no_token(node: Node) -> None:
     await node.root.update("00" * 32, nonce)
     with pytest.raises(InvalidRequest, match="root generation aborted: failed to compute combined key"):
         await node.root.update(keys[0], nonce)
-    assert len(node.tokens) == made
+    assert len(node.tokens) == token_count
 
 
 async def test_recovery_shares_authorise(auto_node: Node) -> None:

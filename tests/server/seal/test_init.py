@@ -1,4 +1,4 @@
-"""Initialization: keys once, everything or nothing, sealed afterwards."""
+"""Initialization returns the keys once, is atomic, and leaves a Shamir server sealed."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from .conftest import Node
 
 async def test_answer(node: Node) -> None:
     assert await init_status(node.core) == {"initialized": False}
-    answer = await initialize(node.core, secret_shares=5, secret_threshold=3)
-    assert list(answer) == ["keys", "keys_base64", "root_token"]
-    assert len(set(answer["keys"])) == 5
-    assert {len(key) for key in answer["keys"]} == {66}
-    assert [base64.b64decode(key).hex() for key in answer["keys_base64"]] == answer["keys"]
-    assert answer["root_token"] == node.tokens[0]
+    response = await initialize(node.core, secret_shares=5, secret_threshold=3)
+    assert list(response) == ["keys", "keys_base64", "root_token"]
+    assert len(set(response["keys"])) == 5
+    assert {len(key) for key in response["keys"]} == {66}
+    assert [base64.b64decode(key).hex() for key in response["keys_base64"]] == response["keys"]
+    assert response["root_token"] == node.tokens[0]
     assert await init_status(node.core) == {"initialized": True}
 
 
@@ -100,24 +100,24 @@ async def test_failure_keeps_what_was_there_before(node: Node) -> None:
 
 
 async def test_bad_root_token_key_is_noticed_before_anything_is_made(node: Node) -> None:
-    """OpenBao is initialized by then, and nobody has the shares."""
+    """OpenBao fails only after it has initialized, so the shares are lost."""
     with pytest.raises(InvalidRequest, match="PGP key"):
         await node.init(root_token_pgp_key="eHh4")
     assert await init_status(node.core) == {"initialized": False}
 
 
 async def test_self_opening_seal_stays_open(auto_node: Node) -> None:
-    answer = await initialize(auto_node.core, recovery_shares=3, recovery_threshold=2)
-    assert list(answer) == ["keys", "keys_base64", "recovery_keys", "recovery_keys_base64", "root_token"]
-    assert answer["keys"] == answer["keys_base64"] == []
-    assert len(answer["recovery_keys"]) == 3
+    response = await initialize(auto_node.core, recovery_shares=3, recovery_threshold=2)
+    assert list(response) == ["keys", "keys_base64", "recovery_keys", "recovery_keys_base64", "root_token"]
+    assert response["keys"] == response["keys_base64"] == []
+    assert len(response["recovery_keys"]) == 3
     assert not auto_node.core.sealed
     assert auto_node.told == ["unseal"]
 
 
 async def test_self_opening_seal_without_recovery_shares(auto_node: Node) -> None:
-    answer = await initialize(auto_node.core)
-    assert list(answer) == ["keys", "keys_base64", "root_token"]
+    response = await initialize(auto_node.core)
+    assert list(response) == ["keys", "keys_base64", "root_token"]
     assert (await auto_node.core.status())["n"] == 0
     attempt = await auto_node.root.init()
     with pytest.raises(InvalidRequest, match="there is no recovery key"):

@@ -1,4 +1,4 @@
-"""One seal takes over from another, and people keep their shares."""
+"""Seal migration from one seal to another, which keeps the existing key shares valid."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ def static(name: str = "a", **previous: str) -> StaticSeal:
     return StaticSeal.from_config({"current_key_id": name, "current_key": name.encode().hex() * 32} | previous)
 
 
-async def given(node: Node, keys: list[str], **more: bool) -> None:
+async def given(node: Node, keys: list[str], **options: bool) -> None:
     for key in keys:
-        await node.core.unseal(key, **more)
+        await node.core.unseal(key, **options)
 
 
 async def test_from_shares_to_a_key_and_back():
@@ -36,11 +36,11 @@ async def test_from_shares_to_a_key_and_back():
     status = await after.core.status()
     assert (status["type"], status["migration"], status["t"], status["n"]) == ("static", False, 2, 3)
 
-    again = Node(store, static())
-    assert await again.core.auto_unseal()
-    await again.core.seal()
-    await given(again, keys)  # recovery shares now
-    assert not again.core.sealed
+    restarted = Node(store, static())
+    assert await restarted.core.auto_unseal()
+    await restarted.core.seal()
+    await given(restarted, keys)  # The same shares are now recovery shares.
+    assert not restarted.core.sealed
     with pytest.raises(InvalidRequest, match="configure the former, with disabled"):
         await given(Node(store, ShamirSeal()), keys, migrate=True)
 
@@ -96,8 +96,8 @@ async def test_an_open_server_does_without_its_seal_and_says_so():
     await node.init()
     seal.reachable = False
     await node.core.maintain()
-    told = node.core.root_key.health()
-    assert (told["healthy"], told["backends"][0]["name"], node.core.sealed) == (False, "static", False)
+    health = node.core.root_key.health()
+    assert (health["healthy"], health["backends"][0]["name"], node.core.sealed) == (False, "static", False)
     seal.reachable = True
     await node.core.maintain()
     assert node.core.root_key.health() == {
@@ -108,7 +108,7 @@ async def test_an_open_server_does_without_its_seal_and_says_so():
 
 
 class Keeper(StaticSeal):
-    """A seal whose keeper can be out of reach."""
+    """A seal whose KMS can be made unreachable."""
 
     reachable = True
 
@@ -138,8 +138,8 @@ async def test_any_of_several_seals_opens_the_server():
     node = Node(store, SealGroup({"one": one, "other": other}))
     await node.init()
     assert (await node.core.status())["type"] == "multiseal"
-    for gone, there in ((one, other), (other, one)):
-        gone.reachable, there.reachable = False, True
+    for down, up in ((one, other), (other, one)):
+        down.reachable, up.reachable = False, True
         assert await Node(store, SealGroup({"one": one, "other": other})).core.auto_unseal()
     one.reachable = other.reachable = False
     with pytest.raises(StoreError, match="no seal could open this server: one: the keeper cannot be reached; other:"):

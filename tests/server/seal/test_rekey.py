@@ -1,4 +1,6 @@
-"""New shares replace old ones, when enough of the old ones (and of the new ones, if asked) are shown."""
+"""Rekeying replaces the shares once a threshold of old shares is submitted (and of new ones, if verification is
+required).
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ from .conftest import Node, SelfOpeningSeal, damaged
 
 
 async def reopens(node: Node, *keys: str) -> bool:
-    """Whether a fresh process over the same store opens with ``keys``."""
+    """Return whether a new process on the same store unseals with ``keys``."""
     fresh = Node(node.store, ShamirSeal())
     try:
         for key in keys:
@@ -32,11 +34,12 @@ async def reopens(node: Node, *keys: str) -> bool:
 
 
 async def rekey(operation: Rekey, keys: list[str], **parameters: Any) -> dict[str, Any]:
+    """Start a rekey, submit ``keys``, and return the last response."""
     status = await operation.init(**parameters)
-    answer: dict[str, Any] = {}
+    response: dict[str, Any] = {}
     for key in keys:
-        answer = await operation.update(key, status["nonce"])
-    return answer
+        response = await operation.update(key, status["nonce"])
+    return response
 
 
 async def test_new_shares_replace_the_old(node: Node) -> None:
@@ -54,10 +57,10 @@ async def test_new_shares_replace_the_old(node: Node) -> None:
         "pgp_fingerprints": None, "backup": False, "verification_required": False,
     }  # fmt: skip
     assert await node.rekey.update(old[0], nonce) == {**status, "progress": 1}
-    answer = await node.rekey.update(old[2], nonce)
-    new = answer["keys"]
-    assert answer == {
-        "nonce": nonce, "complete": True, "keys": new, "keys_base64": answer["keys_base64"],
+    response = await node.rekey.update(old[2], nonce)
+    new = response["keys"]
+    assert response == {
+        "nonce": nonce, "complete": True, "keys": new, "keys_base64": response["keys_base64"],
         "pgp_fingerprints": None, "backup": False, "verification_required": False,
     }  # fmt: skip
     assert len(new) == 5
@@ -148,14 +151,14 @@ async def test_order_of_calls(node: Node) -> None:
 
 async def test_verification(node: Node) -> None:
     old = await node.open()
-    answer = await rekey(node.rekey, old[:2], secret_shares=3, secret_threshold=2, require_verification=True)
-    new, nonce = answer["keys"], answer["verification_nonce"]
-    assert answer["verification_required"] is True
+    response = await rekey(node.rekey, old[:2], secret_shares=3, secret_threshold=2, require_verification=True)
+    new, nonce = response["keys"], response["verification_nonce"]
+    assert response["verification_required"] is True
     status = await node.rekey.status()
     assert (status["progress"], status["verification_nonce"]) == (0, nonce)
     assert await node.rekey.verify_status() == {"nonce": nonce, "started": True, "t": 2, "n": 3, "progress": 0}
     with pytest.raises(InvalidRequest, match=f'verification must be performed; .* operation is "{nonce}"'):
-        await node.rekey.update(old[0], answer["nonce"])
+        await node.rekey.update(old[0], response["nonce"])
     with pytest.raises(InvalidRequest, match=f'nonce for this verify operation is "{nonce}"'):
         await node.rekey.verify(new[0], "x")
     assert await reopens(node, *old[:2]), "the old shares count until the new ones are shown"
@@ -165,9 +168,9 @@ async def test_verification(node: Node) -> None:
         await node.rekey.verify(new[0], nonce)
     with pytest.raises(InvalidRequest, match="rekey verification failed; incorrect key shares supplied"):
         await node.rekey.verify(damaged(new[1]), nonce)
-    again = (await node.rekey.verify_status())["nonce"]
-    assert again != nonce
-    await node.rekey.verify(new[0], again)
+    new_nonce = (await node.rekey.verify_status())["nonce"]
+    assert new_nonce != nonce
+    await node.rekey.verify(new[0], new_nonce)
     cancelled = await node.rekey.cancel_verify()
     assert cancelled["progress"] == 0
     assert await node.rekey.verify(new[2], cancelled["nonce"]) == {**cancelled, "progress": 1}
@@ -181,12 +184,12 @@ async def test_verification(node: Node) -> None:
 
 async def test_cancelled_before_verification_changes_nothing(node: Node) -> None:
     old = await node.open()
-    answer = await rekey(node.rekey, old[:2], secret_shares=2, secret_threshold=2, require_verification=True)
+    response = await rekey(node.rekey, old[:2], secret_shares=2, secret_threshold=2, require_verification=True)
     node.rekey.cancel()
     with pytest.raises(InvalidRequest, match="no rekey in progress"):
-        await node.rekey.verify(answer["keys"][0], answer["verification_nonce"])
+        await node.rekey.verify(response["keys"][0], response["verification_nonce"])
     assert await reopens(node, *old[:2])
-    assert not await reopens(node, *answer["keys"])
+    assert not await reopens(node, *response["keys"])
 
 
 async def test_store_failure_keeps_the_old_shares_and_the_operation() -> None:
@@ -201,8 +204,8 @@ async def test_store_failure_keeps_the_old_shares_and_the_operation() -> None:
     store.failing = False
     assert await reopens(node, *keys[:2])
     await node.rekey.update(keys[0], nonce)
-    answer = await node.rekey.update(keys[1], nonce)
-    assert await reopens(node, *answer["keys"])
+    response = await node.rekey.update(keys[1], nonce)
+    assert await reopens(node, *response["keys"])
 
 
 async def test_root_key_alone_is_replaced_without_shares(node: Node, auto_node: Node) -> None:
@@ -217,7 +220,7 @@ async def test_root_key_alone_is_replaced_without_shares(node: Node, auto_node: 
 
 
 async def test_standby_that_becomes_active_knows_the_new_seal_key(node: Node) -> None:
-    """It was unsealed with the old shares; replacing the root key there must not bring them back."""
+    """The standby was unsealed with the old shares. Replacing the root key there must not make them valid again."""
     old = await node.open()
     standby = Node(node.store, ShamirSeal())
     for key in old[:2]:
@@ -251,18 +254,18 @@ async def test_recovery_shares(auto_node: Node) -> None:
 async def test_recovery_shares_with_verification(auto_node: Node) -> None:
     old = await auto_node.init()
     operation = auto_node.rekey_recovery
-    answer = await rekey(operation, old[:2], secret_shares=2, secret_threshold=2, require_verification=True)
-    for key in answer["keys"]:
-        done = await operation.verify(key, answer["verification_nonce"])
+    response = await rekey(operation, old[:2], secret_shares=2, secret_threshold=2, require_verification=True)
+    for key in response["keys"]:
+        done = await operation.verify(key, response["verification_nonce"])
     assert done["complete"]
-    await rekey(operation, answer["keys"], secret_shares=1, secret_threshold=1)
+    await rekey(operation, response["keys"], secret_shares=1, secret_threshold=1)
 
 
 async def test_barrier_of_a_self_opening_seal_gets_a_new_root_key(auto_node: Node) -> None:
     keys = await auto_node.init()
     before = auto_node.core.barrier.keyring.root_key
-    answer = await rekey(auto_node.rekey, keys[:2], secret_shares=3, secret_threshold=2)
-    assert answer["keys"] == []
+    response = await rekey(auto_node.rekey, keys[:2], secret_shares=3, secret_threshold=2)
+    assert response["keys"] == []
     assert auto_node.core.barrier.keyring.root_key != before
     with pytest.raises(InvalidRequest, match="keeps its own key"):
         await auto_node.rekey.init(secret_shares=1, secret_threshold=1, require_verification=True)
@@ -300,14 +303,14 @@ async def test_shape_of_rotate(node: Node) -> None:
 async def test_the_first_recovery_shares_need_a_token_and_no_shares(auto_node: Node) -> None:
     await initialize(auto_node.core)
     operation = auto_node.rekey_recovery
-    assert (await operation.init(secret_shares=1, secret_threshold=1))["started"]  # anybody may ask for that
+    assert (await operation.init(secret_shares=1, secret_threshold=1))["started"]  # Starting a rekey needs no token.
     with pytest.raises(InvalidRequest, match="there is no recovery key"):
         await operation.update("00" * 32, (await operation.status())["nonce"])
     operation.cancel()
-    made = await operation.init(secret_shares=2, secret_threshold=2, by_token=True)
-    assert (made["complete"], len(made["keys"])) == (True, 2)
+    response = await operation.init(secret_shares=2, secret_threshold=2, by_token=True)
+    assert (response["complete"], len(response["keys"])) == (True, 2)
     await auto_node.core.seal()
-    for key in made["keys"]:
+    for key in response["keys"]:
         await auto_node.core.unseal(key)
     assert not auto_node.core.sealed
     assert (await operation.init(secret_shares=1, secret_threshold=1, by_token=True))["required"] == 2
@@ -324,8 +327,8 @@ async def test_first_recovery_shares_can_be_requested_again_after_a_failure(auto
     with pytest.raises(StoreError, match="no answer"):
         await auto_node.rekey_recovery.init(secret_shares=1, secret_threshold=1, by_token=True)
     auto_node.seal.wrap = wrap
-    answer = await auto_node.rekey_recovery.init(secret_shares=1, secret_threshold=1, by_token=True)
-    assert len(answer["keys"]) == 1
+    response = await auto_node.rekey_recovery.init(secret_shares=1, secret_threshold=1, by_token=True)
+    assert len(response["keys"]) == 1
 
 
 async def test_an_operation_that_waits_while_the_server_is_sealed(auto_node: Node) -> None:
@@ -333,17 +336,21 @@ async def test_an_operation_that_waits_while_the_server_is_sealed(auto_node: Nod
     before = await auto_node.store.get("core/seal-config")
     async with auto_node.core.lock:
         sealing = asyncio.create_task(auto_node.core.seal())
-        dealing = asyncio.create_task(auto_node.rekey_recovery.init(secret_shares=1, secret_threshold=1, by_token=True))
+        rekeying = asyncio.create_task(
+            auto_node.rekey_recovery.init(secret_shares=1, secret_threshold=1, by_token=True)
+        )
         for _ in range(5):
             await asyncio.sleep(0)
     await sealing
     with pytest.raises(Sealed):
-        await dealing
+        await rekeying
     assert await auto_node.store.get("core/seal-config") == before
 
 
 class Interrupted(InmemStore):
-    """Loses the connection during the next commit with ``key``, which is ``stored`` or not, and for the next read."""
+    """A store that loses its connection during the next commit of ``key`` and for the following read. ``stored``
+    controls whether that commit is applied.
+    """
 
     key, stored, lost = "", False, False
 
@@ -393,6 +400,6 @@ async def test_shares_that_may_be_valid_are_shown(monkeypatch: pytest.MonkeyPatc
     node = Node(store, ShamirSeal())
     old = await node.open()
     store.key, store.stored = STORED_ROOT, True
-    answer = await rekey(node.rekey, old[:2], secret_shares=1, secret_threshold=1)
-    assert "Keep the old ones" in answer["warnings"][0]
-    assert await reopens(node, *answer["keys"])
+    response = await rekey(node.rekey, old[:2], secret_shares=1, secret_threshold=1)
+    assert "Keep the old ones" in response["warnings"][0]
+    assert await reopens(node, *response["keys"])

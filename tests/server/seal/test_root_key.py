@@ -112,7 +112,7 @@ async def test_the_status_reports_a_migration_without_contacting_a_seal():
     before, secret = await opened(Kms("a"))
     new, old = Kms("b"), Kms("a")
     node, other = Node(before.store, new, leaving=old), Node(before.store, Kms("b"), leaving=Kms("a"))
-    assert (await node.core.status())["migration"] is False  # not known yet
+    assert (await node.core.status())["migration"] is False  # The server has not checked yet.
     assert new.requests == old.requests == 0
     assert not await node.core.auto_unseal()
     assert not await node.core.auto_unseal()
@@ -131,7 +131,7 @@ async def test_a_migration_leaves_nothing_of_the_previous_seal():
         node = Node(node.store, seal, leaving=leaving)
         await node.core.unseal(secret.hex(), migrate=True)
         assert await node.store.get(gone) is None
-        assert node.core._migrating is None  # the shares are forgotten
+        assert node.core._migrating is None  # The shares were discarded.
     await node.core.root_key.replace()
     await node.core.authorize(secret, "denied")
 
@@ -153,7 +153,7 @@ async def test_a_node_that_cannot_write_completes_the_migration_later(sealed_mea
     node.core.hooks = replace(node.core.hooks, on_unseal=become_read_only)
     assert (await node.core.unseal(secret.hex(), migrate=True))["migration"]
     del node.store.commit
-    if sealed_meanwhile:  # the shares are forgotten
+    if sealed_meanwhile:  # Sealing discards the shares.
         await node.core.seal()
         await node.core.maintain()
         assert node.core._migrating is None
@@ -191,7 +191,7 @@ async def test_the_health_of_the_seals():
     first.reachable = False
     node.clock.advance(600)
     await node.core.maintain()
-    assert root_key.health()["healthy"]  # not examined again so soon
+    assert root_key.health()["healthy"]  # The next health check is not due yet.
     node.clock.advance(1)
     since = {"healthy": False, "unhealthy_since": rfc3339(node.clock.time())}
     for _ in range(2):

@@ -1,4 +1,4 @@
-"""Terms change when asked, by count and by age; what was counted survives a restart."""
+"""The barrier key is rotated on request, by encryption count and by age. The count survives a restart."""
 
 from __future__ import annotations
 
@@ -63,4 +63,4 @@ async def test_count_is_kept_by_maintenance(node: Node) -> None:
     fresh = Node(node.store, ShamirSeal())
     for key in keys[:2]:
         await fresh.core.unseal(key)
-    assert key_status(fresh.core)["encryptions"] == 12  # and one each when a node is set up
+    assert key_status(fresh.core)["encryptions"] == 12  # Ten encryptions, plus one for the setup of each node.

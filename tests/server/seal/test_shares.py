@@ -1,4 +1,4 @@
-"""Key shares: valid numbers, their encodings, and the collection of enough of them."""
+"""Key shares: validation of share count and threshold, encodings, and collecting a threshold of shares."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Shares open the server; wrong ones do not; whatever fails on the way leaves it sealed."""
+"""Valid shares unseal the server and invalid ones do not. Any failure during unsealing leaves it sealed."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def test_any_threshold_of_shares_opens(node: Node) -> None:
 
 async def test_hex_and_base64(node: Node) -> None:
     keys = await node.init()
-    await node.core.unseal(keys[0].upper() + "\n")  # as it is in a file
+    await node.core.unseal(keys[0].upper() + "\n")  # A share read from a file ends in a newline.
     status = await node.core.unseal(base64.encodebytes(bytes.fromhex(keys[1])).decode())
     assert not status["sealed"]
 
@@ -54,7 +54,7 @@ async def test_shares_with_spaces_and_broken_lines(node: Node) -> None:
     keys = await node.init()
     await node.core.unseal(f" {keys[0][:20]}\n  {keys[0][20:]}")
     text = base64.b64encode(bytes.fromhex(keys[1])).decode()
-    status = await node.core.unseal(" ".join(text[at : at + 4] for at in range(0, len(text), 4)))
+    status = await node.core.unseal(" ".join(text[offset : offset + 4] for offset in range(0, len(text), 4)))
     assert not status["sealed"]
 
 
@@ -107,7 +107,7 @@ async def test_wrong_combination_starts_over(node: Node) -> None:
         await node.core.unseal(keys[0])
     status = await node.core.status()
     assert (status["sealed"], status["progress"], status["nonce"]) == (True, 0, "")
-    assert node.told == ["unseal", "seal"]  # those of init
+    assert node.told == ["unseal", "seal"]  # These calls come from initialization.
     for key in keys[:2]:
         await node.core.unseal(key)
     assert not node.core.sealed
@@ -155,7 +155,7 @@ async def test_seal_even_when_taking_down_fails(node: Node) -> None:
     with pytest.raises(RuntimeError, match="flush failed"):
         await node.core.seal()
     assert node.core.sealed
-    await node.core.seal()  # once is enough
+    await node.core.seal()  # Sealing again has no effect.
     assert node.told.count("seal") == 2
 
 
@@ -172,7 +172,7 @@ async def test_sealing_forgets_operations_in_progress(node: Node) -> None:
 
 
 class YieldingStore(InmemStore):
-    """Reads let others run, as those of a store over the network do."""
+    """A store whose reads yield to the event loop, like those of a network store."""
 
     async def get(self, key: str) -> bytes | None:
         await asyncio.sleep(0)
@@ -257,33 +257,33 @@ async def test_nothing_secret_is_logged_or_stored_in_the_clear(node: Node, caplo
 
 
 async def test_which_other_stores_its_key_opens(node: Node, auto_node: Node) -> None:
-    """A store of before, in a snapshot: not if the seal is another one by now."""
-    kept = []
-    for each in (node, auto_node):
-        await each.open()
-        kept.append([await each.store.get(key) for key in (SEAL_CONFIG, STORED_ROOT)])
-        await each.core.root_key.replace()
-    for each, own, others in ((node, *kept), (auto_node, *reversed(kept))):
-        assert await each.core.root_key.opens(*own)
-        assert not await each.core.root_key.opens(*others)
+    """A snapshot's root key can be decrypted only if the seal has not changed since."""
+    snapshots = []
+    for current in (node, auto_node):
+        await current.open()
+        snapshots.append([await current.store.get(key) for key in (SEAL_CONFIG, STORED_ROOT)])
+        await current.core.root_key.replace()
+    for current, own_entries, other_entries in ((node, *snapshots), (auto_node, *reversed(snapshots))):
+        assert await current.core.root_key.opens(*own_entries)
+        assert not await current.core.root_key.opens(*other_entries)
 
 
 async def test_a_server_can_be_sealed_while_its_seal_does_not_answer(auto_node):
     await auto_node.init()
-    asked = asyncio.Event()
+    called = asyncio.Event()
 
-    async def silent(_: bytes) -> bytes:
-        asked.set()
+    async def hang(_: bytes) -> bytes:
+        called.set()
         await asyncio.Event().wait()
         return b""
 
-    auto_node.seal.wrap = silent
-    looking = asyncio.create_task(auto_node.core.maintain())
-    await asked.wait()
+    auto_node.seal.wrap = hang
+    maintenance = asyncio.create_task(auto_node.core.maintain())
+    await called.wait()
     async with asyncio.timeout(60):
         await auto_node.core.seal()
     assert auto_node.core.sealed
-    looking.cancel()
+    maintenance.cancel()
 
 
 @pytest.mark.parametrize("stopped", [False, True])

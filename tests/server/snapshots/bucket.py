@@ -1,4 +1,4 @@
-"""A stand-in for a bucket: keeps objects, and answers only what is signed right, as S3 would."""
+"""A fake S3 bucket that keeps objects in memory and, like S3, accepts only correctly signed requests."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ KEY_ID, SECRET, REGION = "AKID", "s3-secret-key", "eu-test-1"
 class Bucket:
     def __init__(self) -> None:
         self.objects: dict[str, bytes] = {}
-        self.headers: dict[str, str] = {}  # of the last upload
+        self.headers: dict[str, str] = {}  # The headers of the last upload.
         self.address = ""
-        self.page = 2  # names a listing has at once
+        self.page = 2  # The number of keys per page of a listing.
         self.full = False
-        self.denied: set[str] = set()  # methods that the credentials do not allow
-        self.locked = False  # Object Lock
-        self.busy = 0  # how many requests are refused because there are too many
+        self.denied: set[str] = set()  # The methods that the credentials do not allow.
+        self.locked = False  # Whether Object Lock is enabled.
+        self.busy = 0  # The number of upcoming requests to throttle.
 
     async def handle(self, request: web.Request) -> web.Response:
         body = await request.read()
@@ -60,20 +60,24 @@ class Bucket:
         assert query["list-type"] == "2"
         after = query.get("continuation-token", "")
         keys = [key for key in sorted(self.objects) if key.startswith(query["prefix"]) and key > after]
-        more = f"<NextContinuationToken>{keys[self.page - 1]}</NextContinuationToken>" if len(keys) > self.page else ""
+        continuation = (
+            f"<NextContinuationToken>{keys[self.page - 1]}</NextContinuationToken>" if len(keys) > self.page else ""
+        )
         text = "".join(f"<Contents><Key>{key}</Key></Contents>" for key in keys[: self.page])
-        return web.Response(text=f"<ListBucketResult>{more}{text}</ListBucketResult>", content_type="application/xml")
+        return web.Response(
+            text=f"<ListBucketResult>{continuation}{text}</ListBucketResult>", content_type="application/xml"
+        )
 
     def _signed(self, request: web.Request, body: bytes) -> bool:
-        """Computed anew, from what arrived and not from what the client says that it signed."""
-        found = re.fullmatch(
+        """Verify the AWS Signature Version 4 by recomputing it from the request as it was received."""
+        match = re.fullmatch(
             r"AWS4-HMAC-SHA256 Credential=(\S+), SignedHeaders=(\S+), Signature=(\S+)",
             request.headers["Authorization"],
         )
-        assert found is not None
-        credential, names, signature = found.groups()
-        key_id, day, region, service, end = credential.split("/")
-        if (key_id, region, service, end) != (KEY_ID, REGION, "s3", "aws4_request"):
+        assert match is not None
+        credential, names, signature = match.groups()
+        key_id, day, region, service, terminator = credential.split("/")
+        if (key_id, region, service, terminator) != (KEY_ID, REGION, "s3", "aws4_request"):
             return False
         digest = hashlib.sha256(body).hexdigest()
         path, _, query = request.raw_path.partition("?")

@@ -1,4 +1,4 @@
-"""Servers on a disk, for what is done with snapshots of them."""
+"""Helpers for saving and restoring snapshots of servers with on-disk storage."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ KINDS = ("sqlite", "raft")
 
 @asynccontextmanager
 async def on_disk(kind: str, path: Path, *, start: bool = True, **config: Any) -> AsyncIterator[Server]:
-    """A server with KV v2 at ``kv-v2/``; not initialized unless it is to ``start``."""
+    """Yield a server with KV v2 at ``kv-v2/``. If ``start`` is false, the server is not initialized."""
     if kind == "inmem":
         store: Any = InmemStore()
     elif kind == "raft":
@@ -47,18 +47,19 @@ async def put(server: Server, name: str, value: str) -> None:
 
 
 async def value(server: Server, name: str) -> str:
-    answer = await server.call("read", f"kv-v2/data/{name}")
-    found: str = orjson.loads(orjson.dumps(answer.data))["data"]["value"]
-    return found
+    response = await server.call("read", f"kv-v2/data/{name}")
+    text: str = orjson.loads(orjson.dumps(response.data))["data"]["value"]
+    return text
 
 
 async def save(server: Server) -> bytes:
-    answer = await server.call("read", "sys/storage/raft/snapshot")
-    assert answer.stream is not None
-    return b"".join([piece async for piece in answer.stream])
+    response = await server.call("read", "sys/storage/raft/snapshot")
+    assert response.stream is not None
+    return b"".join([piece async for piece in response.stream])
 
 
 async def sent(content: bytes, size: int = 1000) -> AsyncIterator[bytes]:
+    """Yield ``content`` in chunks of ``size`` bytes, like an upload."""
     for start in range(0, len(content), size):
         yield content[start : start + size]
 
@@ -69,12 +70,14 @@ async def restore(server: Server, content: bytes, *, force: bool = False, token:
 
 
 async def left(path: Path) -> list[Path]:
-    """Files that work on snapshots has left behind."""
-    return await asyncio.to_thread(lambda: [found for folder in path.rglob("*scratch") for found in folder.rglob("*")])
+    """Return the temporary files that snapshot operations left under ``path``."""
+    return await asyncio.to_thread(
+        lambda: [file for directory in path.rglob("*scratch") for file in directory.rglob("*")]
+    )
 
 
 async def members(content: bytes) -> dict[str, bytes]:
-    """What is in a snapshot, in order."""
+    """Return the files in a snapshot archive by name, in archive order."""
 
     def read() -> dict[str, bytes]:
         with tarfile.open(fileobj=io.BytesIO(content)) as tar:

@@ -1,4 +1,4 @@
-"""Snapshots that are taken by themselves: into a folder, into a bucket, and what is told of them."""
+"""Automated snapshots to a directory or an S3 bucket, and their status and metrics."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ async def configure(server: Server, name: str = "daily", **fields: Any) -> None:
     await server.call("update", f"{PATH}/config/{name}", fields)
 
 
-def local(folder: Path, **fields: Any) -> dict[str, Any]:
-    return {"interval": "1h", "storage_type": "local", "path_prefix": str(folder), **fields}
+def local(directory: Path, **fields: Any) -> dict[str, Any]:
+    return {"interval": "1h", "storage_type": "local", "path_prefix": str(directory), **fields}
 
 
 async def taken(server: Server) -> None:
-    """Stop the task, which waits for a real clock, and take what is due by the test's."""
+    """Stop the scheduler task, which waits on the real clock, and take the snapshots that are due by the test clock."""
     schedules = server.core.schedules
     assert schedules._work is not None
     schedules._work.cancel()
@@ -48,13 +48,13 @@ async def taken(server: Server) -> None:
 
 
 async def status(server: Server, name: str = "daily") -> dict[str, Any]:
-    answer = await server.call("read", f"{PATH}/status/{name}")
-    found: dict[str, Any] = answer.data
-    return found
+    response = await server.call("read", f"{PATH}/status/{name}")
+    data: dict[str, Any] = response.data
+    return data
 
 
 async def files(folder: Path) -> list[str]:
-    return await asyncio.to_thread(lambda: sorted(each.name for each in folder.iterdir()))
+    return await asyncio.to_thread(lambda: sorted(file.name for file in folder.iterdir()))
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -74,7 +74,7 @@ async def test_a_scheduled_snapshot_can_be_restored(kind: str, tmp_path: Path) -
 
 
 async def test_by_itself(server: Server, tmp_path: Path) -> None:
-    """And again after a seal, which ends it."""
+    """Sealing stops the scheduler, and unsealing starts it again."""
     await configure(server, **local(tmp_path / "out"))
     await until(lambda: server.core.schedules.statuses["daily"].ended)
     await server.seal()
@@ -102,26 +102,26 @@ async def test_schedules_that_would_delete_each_others_snapshots_cause_a_warning
     server: Server, tmp_path: Path
 ) -> None:
     async def warnings(name: str, **fields: Any) -> list[str]:
-        answer = await server.call("update", f"{PATH}/config/{name}", local(tmp_path / "out", **fields))
-        return list(answer.warnings) if answer else []
+        response = await server.call("update", f"{PATH}/config/{name}", local(tmp_path / "out", **fields))
+        return list(response.warnings) if response else []
 
     assert await warnings("hourly", retain=24) == []
     assert await warnings("hourly", retain=24) == []
-    (said,) = await warnings("daily", retain=7)
-    assert said.startswith("The schedule hourly has the same place and file_prefix")
+    (warning,) = await warnings("daily", retain=7)
+    assert warning.startswith("The schedule hourly has the same place and file_prefix")
     assert await warnings("daily", retain=7, file_prefix="daily") == []
 
 
 async def test_a_folder_that_cannot_be_written_causes_a_warning(server: Server, tmp_path: Path) -> None:
-    """Otherwise people learn that they have no backups when they need one."""
+    """Otherwise, operators would find out that they have no backups only when they need one."""
     await asyncio.to_thread((tmp_path / "file").write_text, "")
-    answer = await server.call("update", f"{PATH}/config/usb", local(tmp_path / "file" / "out"))
-    assert answer is not None
-    assert answer.warnings == [f"No snapshot can be stored there now: {tmp_path}/file/out: Not a directory."]
+    response = await server.call("update", f"{PATH}/config/usb", local(tmp_path / "file" / "out"))
+    assert response is not None
+    assert response.warnings == [f"No snapshot can be stored there now: {tmp_path}/file/out: Not a directory."]
 
 
 async def test_a_store_that_was_migrated_from_postgresql_can_be_saved(server: Server, tmp_path: Path) -> None:
-    """It has the address of the server that led there, which is not encrypted."""
+    """Such a store contains the address of the former leader, which is not encrypted."""
     await server.core.seal.physical.commit({LEADER_ADDRESS: b"http://127.0.0.1:8200"})
     await configure(server, **local(tmp_path / "out"))
     await taken(server)
@@ -129,13 +129,13 @@ async def test_a_store_that_was_migrated_from_postgresql_can_be_saved(server: Se
 
 
 async def test_a_clock_that_is_behind_after_a_start(server: Server, tmp_path: Path) -> None:
-    """No snapshot replaces an old one because of it, unless the clock stays like that."""
+    """A clock that is behind does not cause old snapshots to be replaced, unless it stays behind."""
     await configure(server, **local(tmp_path / "out", retain=1))
     await taken(server)
     first = await files(tmp_path / "out")
     await server.seal()
     right = server.clock.time()
-    server.clock.advance(-right)  # 1970
+    server.clock.advance(-right)  # The clock is back in 1970.
     await server.unseal()
     await taken(server)
     server.clock.advance(60)
@@ -150,7 +150,7 @@ async def test_a_clock_that_is_behind_after_a_start(server: Server, tmp_path: Pa
 
 
 async def test_a_clock_that_was_ahead(server: Server, tmp_path: Path) -> None:
-    """Once it is right again, new snapshots are taken, and stay."""
+    """Once the clock is corrected, new snapshots are taken and retained."""
     server.clock.advance(400 * 86400)
     await configure(server, **local(tmp_path / "out", retain=2))
     await taken(server)
@@ -193,20 +193,23 @@ async def test_a_failed_snapshot_is_reported_and_retried(server: Server, tmp_pat
     out = tmp_path / "out"
     await configure(server, **local(out))
     await taken(server)
-    await asyncio.to_thread(lambda: ([each.unlink() for each in out.iterdir()], out.rmdir(), out.write_text("")))
+    await asyncio.to_thread(lambda: ([file.unlink() for file in out.iterdir()], out.rmdir(), out.write_text("")))
     server.clock.advance(3600)
     await taken(server)
     server.clock.advance(300)
     await taken(server)
-    told = await status(server)
-    assert told["consecutive_errors"] == 2
-    assert "Not a directory" in told["last_snapshot_error"] or "File exists" in told["last_snapshot_error"]
-    assert told["last_good_snapshot"] == "2025-06-15T15:06:40Z"
+    current_status = await status(server)
+    assert current_status["consecutive_errors"] == 2
+    assert (
+        "Not a directory" in current_status["last_snapshot_error"]
+        or "File exists" in current_status["last_snapshot_error"]
+    )
+    assert current_status["last_good_snapshot"] == "2025-06-15T15:06:40Z"
     await asyncio.to_thread(out.unlink)
     server.clock.advance(300)
     await taken(server)
-    told = await status(server)
-    assert (told["consecutive_errors"], told["last_snapshot_error"]) == (0, "")
+    current_status = await status(server)
+    assert (current_status["consecutive_errors"], current_status["last_snapshot_error"]) == (0, "")
 
 
 async def test_a_schedule_can_be_deleted_while_another_one_runs(
@@ -227,7 +230,7 @@ async def test_a_schedule_can_be_deleted_while_another_one_runs(
 
 @pytest.mark.parametrize("steps", range(4))
 async def test_the_server_can_be_sealed_right_after_a_change(server: Server, tmp_path: Path, steps: int) -> None:
-    """However many steps of the event loop are between the two."""
+    """Sealing works regardless of how many event loop steps lie between the change and the seal."""
     await configure(server, **local(tmp_path / "out"))
     schedules = server.core.schedules
     await until(lambda: schedules.statuses["daily"].ended)
@@ -239,7 +242,7 @@ async def test_the_server_can_be_sealed_right_after_a_change(server: Server, tmp
 
 
 async def test_damage_of_the_store_is_found(server: Server, tmp_path: Path) -> None:
-    """One entry that does not decrypt any more: such a snapshot is none, and does not drive out a good one."""
+    """A snapshot with an entry that cannot be decrypted fails, and does not replace a good one."""
     await put(server, "app", "x")
     await configure(server, **local(tmp_path / "out"))
     await taken(server)
@@ -265,7 +268,7 @@ async def test_schedules_can_be_listed_shown_and_changed(server: Server, tmp_pat
     await configure(server, **local(tmp_path / "out"))
     await configure(server, retain=5)
     assert (await server.call("list", f"{PATH}/config")).data == {"keys": ["daily"]}
-    shown = {
+    config = {
         "interval": 3600,
         "retain": 5,
         "path_prefix": f"{tmp_path}/out",
@@ -273,10 +276,10 @@ async def test_schedules_can_be_listed_shown_and_changed(server: Server, tmp_pat
         "storage_type": "local",
         "local_max_space": 0,
     }
-    assert (await server.call("read", f"{PATH}/config/daily")).data == shown
+    assert (await server.call("read", f"{PATH}/config/daily")).data == config
     await server.seal()
     await server.unseal()
-    assert (await server.call("read", f"{PATH}/config/daily")).data == shown
+    assert (await server.call("read", f"{PATH}/config/daily")).data == config
     await server.call("delete", f"{PATH}/config/daily")
     for path in ("config/daily", "status/daily"):
         with pytest.raises(NotFound):
@@ -357,10 +360,13 @@ async def test_a_bucket_that_may_only_be_written_to(server: Server, retain: int,
         await configure(server, **in_bucket(bucket, retain=retain))
         for _ in range(2):
             await taken(server)
-            told = await status(server)
-            assert re.match(error, told["last_snapshot_error"].removeprefix("the snapshot is "))
-            assert (told["consecutive_errors"], told["last_good_snapshot"]) == (0, told["last_snapshot_end"])
-            server.clock.advance(600)  # long enough for what failed to be tried again
+            current_status = await status(server)
+            assert re.match(error, current_status["last_snapshot_error"].removeprefix("the snapshot is "))
+            assert (current_status["consecutive_errors"], current_status["last_good_snapshot"]) == (
+                0,
+                current_status["last_snapshot_end"],
+            )
+            server.clock.advance(600)  # Long enough for a failed snapshot to be retried.
         assert len(bucket.objects) == 1
 
 
@@ -369,23 +375,25 @@ async def test_a_bucket_that_may_only_be_written_to(server: Server, retain: int,
     [("backups", {}, False), ("my.backups", {}, True), ("my.backups", {"aws_s3_disable_tls": True}, False)],
 )
 def test_certificates_cover_no_bucket_with_dots(name: str, options: dict[str, Any], path_style: bool) -> None:
-    given = dict.fromkeys(ScheduleParams.specs, "") | {"aws_s3_bucket": name, "aws_access_key_id": KEY_ID}
-    assert made(given | {"aws_secret_access_key": SECRET} | options).path_style is path_style
+    params = dict.fromkeys(ScheduleParams.specs, "") | {"aws_s3_bucket": name, "aws_access_key_id": KEY_ID}
+    assert made(params | {"aws_secret_access_key": SECRET} | options).path_style is path_style
 
 
 @pytest.fixture
 def pod_identity(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
-    """The service that gives a pod the credentials of its role. It refuses the first request. Yields the tokens."""
+    """Serve the container credentials of a pod's role, denying the first request. Yield the authorization tokens
+    received.
+    """
     tokens: list[str] = []
 
-    def answer(request: Any, body: bytes) -> object:
+    def handle(request: Any, body: bytes) -> object:
         tokens.append(request.headers["Authorization"])
         if len(tokens) == 1:
             raise Refusal(403, {"message": "no such role"})
         return {"AccessKeyId": KEY_ID, "SecretAccessKey": SECRET, "Token": "session"}
 
-    with serving(answer) as place:
-        monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", f"http://{place}/v1/credentials")
+    with serving(handle) as address:
+        monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", f"http://{address}/v1/credentials")
         monkeypatch.setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN", "of the pod")
         yield tokens
 
@@ -412,9 +420,9 @@ async def test_into_a_bucket(server: Server) -> None:
         for _ in range(5):
             await taken(server)
             server.clock.advance(3600)
-        told = await status(server)
-        assert told["last_snapshot_error"] == ""
-        assert told["last_snapshot_url"] == "s3://backups/vault/a b/vault-snapshot-20250615T190640Z.snap"
+        current_status = await status(server)
+        assert current_status["last_snapshot_error"] == ""
+        assert current_status["last_snapshot_url"] == "s3://backups/vault/a b/vault-snapshot-20250615T190640Z.snap"
         assert sorted(bucket.objects) == [
             "vault/a b/vault-snapshot-20250615T170640Z.snap",
             "vault/a b/vault-snapshot-20250615T180640Z.snap",
@@ -422,8 +430,8 @@ async def test_into_a_bucket(server: Server) -> None:
             "vault/a b/vault-snapshot-other",
         ]
         assert bucket.headers["x-amz-server-side-encryption"] == "AES256"
-        shown = (await server.call("read", f"{PATH}/config/daily")).data
-        assert not set(shown) & {"aws_access_key_id", "aws_secret_access_key", "aws_session_token"}
+        config = (await server.call("read", f"{PATH}/config/daily")).data
+        assert not set(config) & {"aws_access_key_id", "aws_secret_access_key", "aws_session_token"}
         await put(server, "app", "after")
         await restore(server, bucket.objects["vault/a b/vault-snapshot-20250615T190640Z.snap"])
         assert await value(server, "app") == "before"
@@ -434,9 +442,9 @@ async def test_into_a_bucket(server: Server) -> None:
         assert "HTTP 507: XMinioStorageFull: Storage backend" in (await status(server))["last_snapshot_error"]
         await configure(server, aws_secret_access_key="wrong")
         await taken(server)
-        told = await status(server)
-        assert "HTTP 403: SignatureDoesNotMatch" in told["last_snapshot_error"]
-        assert "wrong" not in told["last_snapshot_error"]
+        current_status = await status(server)
+        assert "HTTP 403: SignatureDoesNotMatch" in current_status["last_snapshot_error"]
+        assert "wrong" not in current_status["last_snapshot_error"]
 
 
 async def test_the_server_can_be_sealed_while_a_snapshot_is_being_read(server: Server, tmp_path: Path, monkeypatch):

@@ -58,7 +58,7 @@ async def test_a_restore_returns_to_the_saved_data(server: Server, tmp_path: Pat
 
 
 async def test_after_a_restore_the_namespace_of_a_request_is_never_ignored(server: Server) -> None:
-    """There may have been namespaces after the snapshot."""
+    """Namespaces may have been created after the snapshot was taken."""
     await put(server, "app", "before")
     assert (await server.call("read", "kv-v2/data/app", namespace="a/")).data
     await restore(server, await save(server))
@@ -79,28 +79,28 @@ async def test_restored_data_survives_a_seal(server: Server) -> None:
 async def test_the_file_is_checked_by_other_programs(server: Server) -> None:
     await put(server, "app", "hunter2")
     content = await save(server)
-    found = await members(content)
-    assert list(found) == ["meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed"]
-    for line in found["SHA256SUMS"].decode().splitlines():
+    files = await members(content)
+    assert list(files) == ["meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed"]
+    for line in files["SHA256SUMS"].decode().splitlines():
         digest, name = line.split("  ")
-        assert hashlib.sha256(found[name]).hexdigest() == digest
-    meta = orjson.loads(found["meta.json"])
+        assert hashlib.sha256(files[name]).hexdigest() == digest
+    meta = orjson.loads(files["meta.json"])
     assert meta["version"] == 3
     assert meta["storage"] == server.core.seal.storage_type
     assert meta["cluster_id"] == server.core.cluster["cluster_id"]
     assert meta["time"].endswith("Z")
-    assert b"hunter2" not in b"".join(found.values())
-    assert {"id", "term", "size", "index", "version"} <= meta.keys()  # which Vault shows
+    assert b"hunter2" not in b"".join(files.values())
+    assert {"id", "term", "size", "index", "version"} <= meta.keys()  # Vault shows these fields.
 
 
 async def test_the_entries_are_readable_as_in_a_snapshot_of_vault(server: Server) -> None:
     await put(server, "app", "x" * 1_000_000)
     await put(server, "other", "y" * 20_000)
     state = (await members(await save(server)))["state.bin"]
-    found = {key.decode(): value for key, value in decoded([state])}
+    entries = {key.decode(): value for key, value in decoded([state])}
     stored = server.core.seal.physical
-    assert max(map(len, found.values())) > 1_000_000
-    for key, entry in found.items():
+    assert max(map(len, entries.values())) > 1_000_000
+    for key, entry in entries.items():
         assert await stored.get(key) == entry
 
 
@@ -119,16 +119,16 @@ async def test_damage_is_seen_before_anything_is_touched(server: Server, tmp_pat
 
 async def test_sums_that_someone_else_made_are_refused(server: Server) -> None:
     await put(server, "app", "before")
-    found = await members(await save(server))
-    found["state.bin"] = b"\x06\x0a\x01k\x12\x01v"  # an entry
-    meta = orjson.loads(found["meta.json"]) | {"state_size": 7}
-    found["meta.json"] = orjson.dumps(meta)
-    found["SHA256SUMS"] = "".join(
-        f"{hashlib.sha256(found[name]).hexdigest()}  {name}\n" for name in ("meta.json", "state.bin")
+    files = await members(await save(server))
+    files["state.bin"] = b"\x06\x0a\x01k\x12\x01v"  # One storage entry.
+    meta = orjson.loads(files["meta.json"]) | {"state_size": 7}
+    files["meta.json"] = orjson.dumps(meta)
+    files["SHA256SUMS"] = "".join(
+        f"{hashlib.sha256(files[name]).hexdigest()}  {name}\n" for name in ("meta.json", "state.bin")
     ).encode()
     target = io.BytesIO()
     with tarfile.open(fileobj=target, mode="w:gz") as tar:
-        for name, data in found.items():
+        for name, data in files.items():
             member = tarfile.TarInfo(name)
             member.size = len(data)
             tar.addfile(member, io.BytesIO(data))
@@ -162,7 +162,7 @@ async def test_a_snapshot_from_before_a_rekey_needs_force_and_the_old_keys(serve
     content = await save(server)
     await server.call("update", "sys/rotate")
     await server.call("update", "sys/rotate/root")
-    await restore(server, content)  # the same keys open it
+    await restore(server, content)  # The same unseal keys still work.
     rekey = await server.core.rekey.init(secret_shares=1, secret_threshold=1)
     old, new = server.keys, (await server.core.rekey.update(server.keys[0], rekey["nonce"]))["keys"]
     await put(server, "app", "after")
@@ -181,7 +181,7 @@ async def test_a_snapshot_from_before_a_rekey_needs_force_and_the_old_keys(serve
 
 
 async def test_a_seal_that_could_not_open_it_is_noticed_before_anything_changes(tmp_path: Path) -> None:
-    async def opening_itself(name: str, key: str) -> Server:
+    async def auto_unsealed_server(name: str, key: str) -> Server:
         await (store := SqliteStore(tmp_path / name)).open()
         server = Server(store)  # type: ignore[arg-type]
         seal = StaticSeal.from_config({"current_key_id": "a", "current_key": key * 32})
@@ -189,7 +189,9 @@ async def test_a_seal_that_could_not_open_it_is_noticed_before_anything_changes(
         server.root = (await initialize(server.core.seal))["root_token"]
         return server
 
-    lost, other, new = [await opening_itself(*each) for each in (("lost", "6b"), ("other", "6c"), ("new", "6b"))]
+    lost, other, new = [
+        await auto_unsealed_server(*arguments) for arguments in (("lost", "6b"), ("other", "6c"), ("new", "6b"))
+    ]
     await lost.policy("mine", 'path "a" { capabilities = ["read"] }')
     content = await save(lost)
     with pytest.raises(InvalidRequest, match="cannot open the snapshot"):
@@ -269,7 +271,7 @@ async def test_a_node_that_waits_for_the_key_shares_of_a_cluster_accepts_no_snap
 async def test_a_restore_does_not_replace_a_server_that_was_initialized_in_the_meantime(
     server: Server, tmp_path: Path, sealed: bool
 ) -> None:
-    """Anybody may send a snapshot to a server that is not initialized, and take long for it."""
+    """Anyone may send a snapshot to an uninitialized server, and may take a long time to upload it."""
     content = await save(server)
     async with on_disk("sqlite", tmp_path / "other", start=False) as other:
         begun, ready = asyncio.Event(), asyncio.Event()
@@ -342,15 +344,15 @@ async def test_a_store_in_memory_has_none() -> None:
 
 
 async def test_over_http(server: Server) -> None:
-    """In chunks there, and back as one body that is longer than the listener lets JSON be."""
+    """A restore accepts a snapshot in one body that exceeds the listener's size limit for JSON."""
     await put(server, "app", "before")
     async with serving(server, max_request_size=1000) as client:
-        refused = await client.ask("GET", "/v1/sys/storage/raft/snapshot", token="wrong")
-        assert refused.status == 403
+        denied = await client.ask("GET", "/v1/sys/storage/raft/snapshot", token="wrong")
+        assert denied.status == 403
         content = await save(server)
         await put(server, "app", "after")
-        refused = await client.ask("POST", "/v1/sys/storage/raft/snapshot", content, token="wrong")
-        assert refused.status == 403
+        denied = await client.ask("POST", "/v1/sys/storage/raft/snapshot", content, token="wrong")
+        assert denied.status == 403
         assert await value(server, "app") == "after"
         garbage = await client.ask("POST", "/v1/sys/storage/raft/snapshot", b"garbage")
         assert (garbage.status, "no snapshot" in garbage.errors[0]) == (400, True)
@@ -372,7 +374,7 @@ async def test_a_restore_keeps_the_records_of_the_clusters_nodes(server: Server)
     old, new = "core/raft/node/old", "core/raft/node/new"
     await store.commit({old: barrier.encrypt(old, b"old")})
     content = await save(server)
-    await server.call("update", "sys/rotate")  # with a key that the restored keyring has not
+    await server.call("update", "sys/rotate")  # The restored keyring does not have this key.
     await store.commit({old: None, new: barrier.encrypt(new, b"new")})
     await restore(server, content)
     assert await store.get(old) is None
@@ -380,13 +382,13 @@ async def test_a_restore_keeps_the_records_of_the_clusters_nodes(server: Server)
 
 
 async def test_a_restore_is_audited(server: Server, tmp_path: Path) -> None:
-    """By the devices that were there before; afterwards those of the snapshot are."""
+    """The devices from before the restore log it. Afterwards, the devices in the snapshot are active."""
     content = await save(server)
     log = tmp_path / "audit.log"
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
     await restore(server, content)
     entries = [orjson.loads(line) for line in (await asyncio.to_thread(log.read_bytes)).splitlines()]
-    assert [each["type"] for each in entries if each["request"]["path"] == "sys/storage/raft/snapshot"][:1] == [
+    assert [entry["type"] for entry in entries if entry["request"]["path"] == "sys/storage/raft/snapshot"][:1] == [
         "request"
     ]
     assert (await server.call("read", "sys/audit")).data == {}

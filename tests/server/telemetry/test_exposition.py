@@ -1,4 +1,4 @@
-"""The two forms of ``sys/metrics``, and what the configuration changes in them."""
+"""The JSON and Prometheus formats of ``sys/metrics``, and how the configuration affects them."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ QUIET = TelemetryConfig(disable_hostname=True)
 
 @pytest.fixture
 def metrics():
-    found = Metrics()
-    found.count("token.creation", 2, auth_method="userpass")
-    found.timing("route.read.kv-v2-").observe(0.004)
-    found.gauge("core.unsealed", lambda: 1.0, cluster="c")
-    return found
+    registry = Metrics()
+    registry.count("token.creation", 2, auth_method="userpass")
+    registry.timing("route.read.kv-v2-").observe(0.004)
+    registry.gauge("core.unsealed", lambda: 1.0, cluster="c")
+    return registry
 
 
 def shown(metrics, config=QUIET, now=1_700_000_007.0):
@@ -25,44 +25,45 @@ def shown(metrics, config=QUIET, now=1_700_000_007.0):
 
 
 def families(metrics, config=QUIET):
+    """Return the metrics in Prometheus text format, and the parsed metric families by name."""
     text = as_prometheus(collect(metrics, Naming(config, "box-1"), 0.0)).decode()
-    return text, {each.name: each for each in text_string_to_metric_families(text)}
+    return text, {family.name: family for family in text_string_to_metric_families(text)}
 
 
 def test_json_has_gauges_counters_and_samples(metrics):
-    found = shown(metrics)
-    assert found["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"
-    assert found["Gauges"] == [
+    output = shown(metrics)
+    assert output["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"
+    assert output["Gauges"] == [
         {"Name": "vault.core.unsealed", "Value": 1.0, "Labels": {"cluster": "c"}},
         {"Name": "vault.runtime.sys_bytes", "Value": 5, "Labels": {}},
     ]
-    assert found["Points"] == []
-    (counter,) = found["Counters"]
+    assert output["Points"] == []
+    (counter,) = output["Counters"]
     assert counter == {
         "Name": "vault.token.creation", "Count": 2, "Rate": 0.2, "Sum": 2.0, "Min": 1.0, "Max": 1.0, "Mean": 1.0,
         "Stddev": 0.0, "Labels": {"auth_method": "userpass"},
     }  # fmt: skip
-    (sample,) = found["Samples"]
+    (sample,) = output["Samples"]
     assert (sample["Name"], sample["Count"], sample["Max"]) == ("vault.route.read.kv-v2-", 1, 4.0)  # milliseconds
 
 
 def test_json_is_about_the_last_whole_interval(metrics):
     metrics.turn(1_700_000_010.0)
-    found = shown(metrics, now=1_700_000_013.0)
-    assert found["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"
-    assert len(found["Counters"]) == len(found["Samples"]) == 1
+    output = shown(metrics, now=1_700_000_013.0)
+    assert output["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"
+    assert len(output["Counters"]) == len(output["Samples"]) == 1
     metrics.turn(1_700_000_020.0)
-    found = shown(metrics, now=1_700_000_023.0)
-    assert (found["Counters"], found["Samples"]) == ([], [])
-    assert len(found["Gauges"]) == 2
+    output = shown(metrics, now=1_700_000_023.0)
+    assert (output["Counters"], output["Samples"]) == ([], [])
+    assert len(output["Gauges"]) == 2
 
 
 def test_prometheus_text_is_read_by_prometheus_own_parser(metrics):
-    text, found = families(metrics)
-    assert found["vault_core_unsealed"].samples[0].labels == {"cluster": "c"}
+    text, output = families(metrics)
+    assert output["vault_core_unsealed"].samples[0].labels == {"cluster": "c"}
     assert '# TYPE vault_token_creation counter\nvault_token_creation{auth_method="userpass"} 2.0\n' in text
-    timing = {(s.name, s.labels.get("quantile")): s.value for s in found["vault_route_read_kv_v2_"].samples}
-    assert found["vault_route_read_kv_v2_"].type == "summary"
+    timing = {(s.name, s.labels.get("quantile")): s.value for s in output["vault_route_read_kv_v2_"].samples}
+    assert output["vault_route_read_kv_v2_"].type == "summary"
     assert timing == {
         ("vault_route_read_kv_v2_", "0.5"): 4.0,
         ("vault_route_read_kv_v2_", "0.9"): 4.0,
@@ -70,7 +71,7 @@ def test_prometheus_text_is_read_by_prometheus_own_parser(metrics):
         ("vault_route_read_kv_v2__sum", None): 4.0,
         ("vault_route_read_kv_v2__count", None): 1.0,
     }
-    assert {"process_resident_memory_bytes", "process_open_fds", "python_info"} <= found.keys()
+    assert {"process_resident_memory_bytes", "process_open_fds", "python_info"} <= output.keys()
 
 
 def test_durations_that_were_never_measured_are_left_out(metrics):
@@ -80,13 +81,13 @@ def test_durations_that_were_never_measured_are_left_out(metrics):
 
 def test_labels_cannot_break_out_of_their_line(metrics):
     metrics.count("x", path='a"} 1\nevil 1')
-    text, found = families(metrics)
+    text, output = families(metrics)
     assert "\nevil" not in text
-    assert found["vault_x"].samples[0].labels == {"path": 'a"} 1\nevil 1'}
+    assert output["vault_x"].samples[0].labels == {"path": 'a"} 1\nevil 1'}
 
 
 def test_gauges_carry_the_host_name_unless_told_otherwise(metrics):
-    names = [each["Name"] for each in shown(metrics, TelemetryConfig())["Gauges"]]
+    names = [gauge["Name"] for gauge in shown(metrics, TelemetryConfig())["Gauges"]]
     assert names == ["vault.box-1.core.unsealed", "vault.box-1.runtime.sys_bytes"]
     assert "vault_box_1_core_unsealed" in families(metrics, TelemetryConfig())[1]
 
@@ -112,18 +113,20 @@ def test_another_prefix(metrics):
 )
 def test_the_longest_prefix_decides_what_is_left_out(metrics, default, rules, names):
     config = TelemetryConfig(disable_hostname=True, filter_default=default, prefix_filter=rules)
-    found = shown(metrics, config)
-    assert [each["Name"] for each in (*found["Counters"], *found["Samples"])] == names
+    output = shown(metrics, config)
+    assert [metric["Name"] for metric in (*output["Counters"], *output["Samples"])] == names
 
 
 def test_what_alerts_for_vault_compare(metrics):
-    """The first loss of the leadership changes a count, and no token is created without being stored."""
+    """Alerts written for Vault rely on a count that exists before the first leadership loss, and on equal counts of
+    created and stored tokens.
+    """
     lost, created = metrics.timing("core.leadership_lost"), metrics.timing("token.create")
     created.observe(0.001)
-    _, found = families(metrics)
-    samples = {each.name: each.value for family in found.values() for each in family.samples}
+    _, output = families(metrics)
+    samples = {sample.name: sample.value for family in output.values() for sample in family.samples}
     assert samples["vault_core_leadership_lost_count"] == 0
     assert samples["vault_token_create_count"] - samples["vault_token_store_count"] == 0
     lost.observe(60.0)
-    _, found = families(metrics)
-    assert {each.value for each in found["vault_core_leadership_lost"].samples} == {60_000.0, 1.0}
+    _, output = families(metrics)
+    assert {sample.value for sample in output["vault_core_leadership_lost"].samples} == {60_000.0, 1.0}

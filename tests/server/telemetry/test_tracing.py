@@ -1,4 +1,4 @@
-"""Traces: which spans a request makes, and what never leaves with them."""
+"""Tracing: which spans a request creates, and that they contain no secrets."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ def configured(endpoint):
 
 @pytest.fixture
 def collecting():
-    """What keeps the spans that have ended, and what makes them; they start threads and read files."""
+    """Return an in-memory span exporter and a tracer for it. This fixture is synchronous because creating them starts
+    threads and reads files.
+    """
     exporter, provider = InMemorySpanExporter(), TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     return exporter, Tracing(provider)
@@ -34,7 +36,7 @@ def collecting():
 
 @pytest.fixture
 async def traced(collecting):
-    """A server and the spans that it has ended."""
+    """Return a server with tracing enabled, and the exporter that receives its finished spans."""
     server = await Server().start(("kv-v2",))
     exporter, server.core.tracing = collecting
     return server, exporter
@@ -96,16 +98,16 @@ def test_packages_that_are_missing_are_named(monkeypatch):
 
 
 def test_a_collector_gets_them():
-    asked = []
+    received = []
 
     class Collector(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
-            asked.append((self.path, self.rfile.read(int(self.headers["Content-Length"]))))
+            received.append((self.path, self.rfile.read(int(self.headers["Content-Length"]))))
             self.send_response(200)
             self.end_headers()
 
         def log_message(self, *_: object) -> None:
-            """Not a word."""
+            """Suppress the request log."""
 
     with HTTPServer(("127.0.0.1", 0), Collector) as collector:
         threading.Thread(target=collector.handle_request, daemon=True).start()
@@ -113,6 +115,6 @@ def test_a_collector_gets_them():
         assert traces is not None
         traces._tracer.start_span("read kv/").end()
         traces.close()
-    ((path, body),) = asked
+    ((path, body),) = received
     assert path == "/v1/traces"
     assert b"caveau" in body

@@ -1,4 +1,4 @@
-"""The files of the web page: where they are served, and that they are the current ones."""
+"""The web UI's files are served at the right paths, and are built from the current sources."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ async def test_the_page_loads_nothing_from_elsewhere():
 async def test_there_is_no_page_unless_it_is_configured():
     server = await Server().start()
     async with serving(server) as client:
-        refused = await client.ask("GET", "/ui/", token="")
-        assert (refused.status, b"set ui = true" in refused.body) == (404, True)
+        response = await client.ask("GET", "/ui/", token="")
+        assert (response.status, b"set ui = true" in response.body) == (404, True)
     await server.core.stop()
 
 

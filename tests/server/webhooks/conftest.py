@@ -1,4 +1,4 @@
-"""A server with a KV engine, and another one on this machine that its webhooks post to."""
+"""Fixtures for a server with a KV engine, and for a local HTTP server that receives its webhooks."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ HOOK = "sys/events/webhooks/chat"
 
 @dataclass(frozen=True)
 class Posted:
+    """A webhook request as the receiver got it."""
+
     headers: Mapping[str, str]
     body: bytes
 
@@ -29,8 +31,11 @@ class Posted:
 
 @dataclass
 class Receiver:
-    """``answers``: the status of the next answers; after these, it is 204. While it is ``down``, it is always 503, and
-    ``posted`` gets nothing. ``refused``: how often this has happened."""
+    """A fake webhook receiver, which queues the requests it gets in ``posted``.
+
+    It responds with the statuses in ``answers``, and then with 204. While it is ``down``, it returns 503, queues
+    nothing, and counts the requests in ``refused``.
+    """
 
     url: str = ""
     down: bool = False
@@ -50,13 +55,14 @@ class Receiver:
             return await self.posted.get()
 
     async def paths(self, count: int) -> list[str]:
+        """Wait for ``count`` events and return their paths."""
         return [(await self.next()).event["event"]["metadata"]["path"] for _ in range(count)]
 
 
-async def write(server: Server, *names: str, **more: Any) -> None:
-    """Write secrets, each of which is an event. Return when these are stored for the webhooks that get them."""
+async def write(server: Server, *names: str, **options: Any) -> None:
+    """Write secrets, and wait until their events have been queued for the matching webhooks."""
     for name in names:
-        await server.call("update", f"kv-v2/data/{name}", {"data": {}}, **more)
+        await server.call("update", f"kv-v2/data/{name}", {"data": {}}, **options)
     await server.tenant.namespaces.events.distributed()
     if (accepting := server.core.webhooks._accepting) is not None:
         await asyncio.wait([accepting])
@@ -69,16 +75,16 @@ async def until(condition: Callable[[], Awaitable[object]]) -> None:
 
 
 async def pending(server: Server, count: int) -> None:
-    """Return when ``count`` events wait for the receiver of ``HOOK``."""
+    """Wait until exactly ``count`` events are pending for the webhook ``HOOK``."""
 
-    async def waits() -> bool:
+    async def has_count() -> bool:
         return (await server.call("read", HOOK)).data["pending"] == count
 
-    await until(waits)
+    await until(has_count)
 
 
 async def fail(server: Server, receiver: Receiver, *names: str) -> None:
-    """Write secrets. Return when their events have failed, because the receiver is down, and will be posted again."""
+    """Take the receiver down, write secrets, and wait until the delivery of each event has failed once."""
     receiver.down, receiver.refused = True, 0
     await write(server, *names)
     delivery = server.core.webhooks.delivery(server.tenant.namespace, "chat")
@@ -104,10 +110,10 @@ async def _serve(receiver: Receiver) -> AsyncIterator[None]:
 
 @pytest.fixture
 async def receiver(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Receiver]:
-    monkeypatch.setattr(delivery, "_LOOK_SECONDS", 0.02)  # tests advance the clock
-    made = Receiver()
-    async with _serve(made):
-        yield made
+    monkeypatch.setattr(delivery, "_LOOK_SECONDS", 0.02)  # Poll often, because tests advance the fake clock.
+    receiver = Receiver()
+    async with _serve(receiver):
+        yield receiver
 
 
 @pytest.fixture

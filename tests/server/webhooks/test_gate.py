@@ -1,5 +1,6 @@
-"""Events that wait go only where they were meant to go, and only as long as the owner may see them. The audit log shows
-who gets events."""
+"""Pending events go only to the URL that they were queued for, and only while the owner may see them. The audit log
+shows who receives events.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +27,7 @@ LATER = {
 
 
 async def waiting(server, receiver, *names):
-    """Let events wait for the receiver, which is down. Returns the token of the owner."""
+    """Create a webhook and queue events for it while its receiver is down. Return the owner's token."""
     await server.policy("user", POLICY)
     token = await server.token(["user"])
     hook = {"url": receiver.url, "event_types": "kv*", "secret": SECRET}
@@ -48,8 +49,8 @@ async def test_what_waits_is_not_posted_after_a_change(server, receiver, setting
     change = LATER[setting]
     if setting == "url":
         change = {"url": receiver.url.replace("events", "moved")}
-    answer = await server.call("update", HOOK, change, token)
-    assert ("were deleted: 1" in answer.warnings[0]) == (setting == "url")
+    response = await server.call("update", HOOK, change, token)
+    assert ("were deleted: 1" in response.warnings[0]) == (setting == "url")
     receiver.down = False
     if restarts:
         await again(server)
@@ -57,8 +58,8 @@ async def test_what_waits_is_not_posted_after_a_change(server, receiver, setting
     await pending(server, 0)
     await write(server, "new")
     await server.call("patch", "kv-v2/data/new", {"data": {}})
-    found = await receiver.next()
-    assert found.event["event"]["metadata"]["data_path"] == "kv-v2/data/new"
+    posted = await receiver.next()
+    assert posted.event["event"]["metadata"]["data_path"] == "kv-v2/data/new"
 
 
 async def test_an_old_url_gets_nothing_more_when_it_is_back(server, receiver):
@@ -92,10 +93,10 @@ async def test_what_waits_is_signed_with_the_new_secret(server, receiver):
     receiver.down = False
     new = "whsec_" + "A" * 32
     await server.call("update", HOOK, {"secret": new}, token)
-    found = await receiver.next()
-    id_, time = found.headers["webhook-id"], int(found.headers["webhook-timestamp"])
-    signed = Webhook(secret=new).headers(id_, time, found.body)
-    assert found.headers["webhook-signature"] == signed["webhook-signature"]
+    posted = await receiver.next()
+    id_, time = posted.headers["webhook-id"], int(posted.headers["webhook-timestamp"])
+    signed = Webhook(secret=new).headers(id_, time, posted.body)
+    assert posted.headers["webhook-signature"] == signed["webhook-signature"]
 
 
 async def test_a_disabled_webhook_keeps_what_waits_for_its_url(server, receiver):
@@ -124,8 +125,8 @@ async def test_nothing_is_posted_for_a_deleted_namespace(server, receiver):
     await server.call("delete", "sys/namespaces/a")
     receiver.down = False
     server.clock.advance(60)
-    found = await receiver.next()
-    assert "namespace" not in found.event
+    posted = await receiver.next()
+    assert "namespace" not in posted.event
     await pending(server, 0)
     assert receiver.posted.empty()
 
@@ -142,7 +143,8 @@ async def test_a_deleted_namespace_leaves_no_webhook_behind(server, receiver):
         return not await server.keys_stored("core/webhooks/")
 
     await until(clean)
-    assert not server.tenant.namespaces.events.subscriptions  # or events would be created for nobody
+    # Otherwise, events would be created without any subscriber.
+    assert not server.tenant.namespaces.events.subscriptions
 
 
 async def _refused(receiver, count):
@@ -179,7 +181,7 @@ async def test_the_next_leader_posts_what_waits_for_its_url_only(receiver):
 
 
 async def test_a_webhook_stored_by_an_older_version_goes_on(server, receiver):
-    """Both entries are as commit 8a6bddb has written them, apart from the URL."""
+    """Both entries are in the format that commit 8a6bddb wrote, apart from the URL."""
     await server.policy("mine", POLICY)
     id_, event = "CvtgK5NzFZop", "3e831785-07e6-4b4f-ad09-8dc36a9eecf7"
     hook = (
@@ -208,7 +210,7 @@ async def test_a_webhook_stored_by_an_older_version_goes_on(server, receiver):
     assert await receiver.paths(1) == ["kv-v2/data/mine/b"]
     await server.call("update", HOOK, {"take_over": True})
     stored = await server.tenant.store.get("core/webhooks/config/root/chat")
-    assert json.loads(stored).keys() == json.loads(hook).keys()  # older nodes of a cluster refuse other fields
+    assert json.loads(stored).keys() == json.loads(hook).keys()  # Older nodes in a cluster reject unknown fields.
 
 
 async def test_the_audit_log_shows_who_gets_events_and_what_fails(server, receiver):
@@ -224,15 +226,18 @@ async def test_the_audit_log_shows_who_gets_events_and_what_fails(server, receiv
     server.clock.advance(10)
     await receiver.paths(2)
     await pending(server, 0)
-    entries = [each for each in audited.entries() if each["request"]["path"].startswith("sys/events/subscribe/")]
-    assert [each["type"] for each in entries] == ["request", "response"] * 3
-    about = {"webhook": HOOK, "receiver": receiver.url.removesuffix("/events")}
-    failing = {**about, "failure": "the receiver answered 500"}
-    assert [each["auth"]["metadata"] for each in entries[::2]] == [about, failing, about]
-    for each in entries:
-        assert each["auth"]["policies"] == ["default", "user"]
-        assert each["auth"]["policy_results"]["rule"] == "sys/events/subscribe/kv*"
-        assert (each["request"]["operation"], each["request"]["path"]) == ("read", "sys/events/subscribe/kv-v2/data-*")
+    entries = [entry for entry in audited.entries() if entry["request"]["path"].startswith("sys/events/subscribe/")]
+    assert [entry["type"] for entry in entries] == ["request", "response"] * 3
+    metadata = {"webhook": HOOK, "receiver": receiver.url.removesuffix("/events")}
+    failing = {**metadata, "failure": "the receiver answered 500"}
+    assert [entry["auth"]["metadata"] for entry in entries[::2]] == [metadata, failing, metadata]
+    for entry in entries:
+        assert entry["auth"]["policies"] == ["default", "user"]
+        assert entry["auth"]["policy_results"]["rule"] == "sys/events/subscribe/kv*"
+        assert (entry["request"]["operation"], entry["request"]["path"]) == (
+            "read",
+            "sys/events/subscribe/kv-v2/data-*",
+        )
     assert "hunter2" not in audited.text()
 
 

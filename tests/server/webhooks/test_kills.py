@@ -1,4 +1,4 @@
-"""Events that wait for their receiver survive the end of the server."""
+"""Pending webhook events survive a kill of the server."""
 
 from __future__ import annotations
 
@@ -36,6 +36,6 @@ def test_no_event_is_lost_when_the_server_is_killed(tmp_path):
             caveau.kill()
         up.set()
         with caveau.run():
-            found = {posted.get(timeout=60)["data"]["event"]["metadata"]["path"] for _ in "abc"}
+            paths = {posted.get(timeout=60)["data"]["event"]["metadata"]["path"] for _ in "abc"}
         receiver.shutdown()
-    assert found == {"kv/a", "kv/b", "kv/c"}
+    assert paths == {"kv/a", "kv/b", "kv/c"}

@@ -12,46 +12,46 @@ from caveau.server.events import subscription
 from caveau.server.events.events import Event
 from caveau.tests.server.webhooks.conftest import HOOK, pending, write
 
-ROUNDS = 20  # with each seed
+ROUNDS = 20  # Per seed.
 LAST = 'path "kv-v2/data/last" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }'
 APPROVED = 'factor "x" { %s identity { group_names = ["managers"] } }'
 TYPES = ("*", "kv-v2/data-*", "kv-v2/data-delete")
 FILTER = 'list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"'
 
 
-def rule(chance, path):
-    """A rule that often allows events about ``path``."""
-    words = [word for word in ("read", "list", "subscribe") if chance.random() < 0.85] or ["deny"]
-    more = [f"subscribe_event_types = {json.dumps([chance.choice(TYPES)])}"]
-    if chance.random() < 0.3:
-        controlled = f"controlled_capabilities = {json.dumps([chance.choice(words)])}"
-        more.append(f"control_group {{ {APPROVED % chance.choice((controlled, ''))} }}")
-    if "list" in words and chance.random() < 0.3:
-        more.append(FILTER)
-    return f'path "{path}" {{ capabilities = {json.dumps(words)} {" ".join(more)} }}'
+def rule(rng, path):
+    """Generate a random policy rule that often allows events about ``path``."""
+    capabilities = [word for word in ("read", "list", "subscribe") if rng.random() < 0.85] or ["deny"]
+    extras = [f"subscribe_event_types = {json.dumps([rng.choice(TYPES)])}"]
+    if rng.random() < 0.3:
+        controlled = f"controlled_capabilities = {json.dumps([rng.choice(capabilities)])}"
+        extras.append(f"control_group {{ {APPROVED % rng.choice((controlled, ''))} }}")
+    if "list" in capabilities and rng.random() < 0.3:
+        extras.append(FILTER)
+    return f'path "{path}" {{ capabilities = {json.dumps(capabilities)} {" ".join(extras)} }}'
 
 
-def subscribe(chance):
-    """A rule for subscriptions, which may require parameters or approval."""
+def subscribe(rng):
+    """Generate a random rule for subscriptions, which may require parameters or approval."""
     limits = ('required_parameters = ["filter"]', 'allowed_parameters = { "json" = [] }',
               f"control_group {{ {APPROVED % ''} }}")  # fmt: skip
-    path = f"sys/events/subscribe/{chance.choice(('*', 'kv*'))}"
-    return f'path "{path}" {{ capabilities = ["read"] {chance.choice(("", "", "", *limits))} }}'
+    path = f"sys/events/subscribe/{rng.choice(('*', 'kv*'))}"
+    return f'path "{path}" {{ capabilities = ["read"] {rng.choice(("", "", "", *limits))} }}'
 
 
 async def live(server, token, types, filter):
-    """The paths of the events until the last one, as a live subscription shows them."""
+    """Subscribe, and return a task that collects the type and path of each event before the one for ``last``."""
     data = {"json": "true"} | ({"filter": filter} if filter else {})
     stream = (await server.call("read", f"sys/events/subscribe/{types}", data, token)).stream
 
     async def collect():
-        found = []
+        events = []
         async for line in stream:
             if line:
                 event = Event.load(line)
                 if event.path.endswith("last"):
-                    return found
-                found.append((event.type, event.path))
+                    return events
+                events.append((event.type, event.path))
         raise AssertionError("the subscription has ended")
 
     return asyncio.create_task(collect())
@@ -60,17 +60,17 @@ async def live(server, token, types, filter):
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_webhook_gets_what_its_owner_would(server, receiver, monkeypatch, seed):
     monkeypatch.setattr(subscription, "_CHECK_SECONDS", 0.01)
-    chance, compared = random.Random(seed), 0
+    rng, compared = random.Random(seed), 0
     manage = 'path "sys/events/webhooks/*" { capabilities = ["create", "read", "update"] }'
     for number in range(ROUNDS):
-        paths = [rule(chance, f"kv-v2/data/{each}") for each in ("a", "b", "c*", "c/d", "+/e")]
-        policy = " ".join((manage, subscribe(chance), LAST, *paths))
+        paths = [rule(rng, f"kv-v2/data/{name}") for name in ("a", "b", "c*", "c/d", "+/e")]
+        policy = " ".join((manage, subscribe(rng), LAST, *paths))
         await server.policy(f"p{number}", policy)
         token = await server.token([f"p{number}"])
-        types, filter = chance.choice(("*", "kv*", "kv-v2/data-write")), chance.choice(("", 'data_path != "x"'))
+        types, filter = rng.choice(("*", "kv*", "kv-v2/data-write")), rng.choice(("", 'data_path != "x"'))
         hook = {"url": receiver.url, "event_types": types, "filter": filter, "take_over": True, "secret": ""}
         try:
-            wanted = await live(server, token, types, filter)
+            expected = await live(server, token, types, filter)
         except PermissionDenied:
             with pytest.raises(PermissionDenied):
                 await server.call("update", HOOK, hook, token)
@@ -84,7 +84,7 @@ async def test_a_webhook_gets_what_its_owner_would(server, receiver, monkeypatch
         while not posted or not posted[-1][1].endswith("last"):
             event = Event.load((await receiver.next()).body)
             posted.append((event.type, event.path))
-        assert posted[:-1] == await wanted, policy
+        assert posted[:-1] == await expected, policy
         compared += len(posted)
         await pending(server, 0)
         await server.call("delete", HOOK)

@@ -1,4 +1,4 @@
-"""A webhook gets what its owner may see, whoever changes it."""
+"""A webhook receives the events that its owner may see, regardless of who changes it."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ HOOKS = 'path "sys/events/webhooks/*" { capabilities = ["create", "read", "updat
 
 
 def sees(folder):
+    """Return a policy rule that allows subscribing to events in ``folder``."""
     return f'path "kv-v2/data/{folder}/*" {{ capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }}'
 
 
 @pytest.fixture
 async def users(server):
-    """Policies of people who may write webhooks: ``ann`` sees events in ``ann/``, and so on."""
+    """Return the server with policies for users who may write webhooks. ``ann`` sees events in ``ann/``, and so on."""
     for name in ("ann", "bob"):
         await server.policy(name, f"{SUBSCRIBE} {HOOKS} {sees(name)}")
     managing = HOOKS.replace('"read"', '"read", "sudo"')
@@ -28,27 +29,27 @@ async def users(server):
 async def make(server, receiver, *policies, **entity):
     """Create the webhook with a token that has these policies, and return this token."""
     token = await server.token(list(policies))
-    answer = await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv-v2/data-*"}, token)
-    assert answer.data["owner"]["policies"] == tuple(sorted(("default", *policies)))
+    response = await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv-v2/data-*"}, token)
+    assert response.data["owner"]["policies"] == tuple(sorted(("default", *policies)))
     return token
 
 
 async def person(server, name, *policies):
-    """A user with an entity of this name. Returns the id of the entity, and a function that logs in."""
+    """Create a userpass user and log in. Return the entity ID, and a function that logs in again."""
     if server.tenant.router.get("auth/userpass/") is None:
         await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     user = {"password": "battery-staple", "token_policies": ",".join(policies)}
     await server.call("update", f"auth/userpass/users/{name}", user)
 
     async def login():
-        answer = await server.call("update", f"auth/userpass/login/{name}", {"password": "battery-staple"}, "")
-        return answer.auth["client_token"], answer.auth["entity_id"]
+        response = await server.call("update", f"auth/userpass/login/{name}", {"password": "battery-staple"}, "")
+        return response.auth["client_token"], response.auth["entity_id"]
 
     return (await login())[1], login
 
 
-async def owner(server, token=None, **more):
-    return (await server.call("read", HOOK, None, token, **more)).data["owner"]
+async def owner(server, token=None, **options):
+    return (await server.call("read", HOOK, None, token, **options)).data["owner"]
 
 
 @pytest.mark.parametrize(
@@ -68,8 +69,8 @@ async def test_no_change_lends_the_rights_of_who_makes_it(users, receiver, chang
     if "url" in change:
         change = {"url": receiver.url.replace("events", "other")}
     for token in (None, await users.token(["admin"])):
-        answer = await users.call("update", HOOK, change, token)
-        assert answer.data["owner"]["policies"] == ("ann", "default")
+        response = await users.call("update", HOOK, change, token)
+        assert response.data["owner"]["policies"] == ("ann", "default")
         await write(users, "admin/a", "a", "ann/a")
         assert await receiver.paths(1) == ["kv-v2/data/ann/a"]
     assert receiver.posted.empty()
@@ -78,15 +79,15 @@ async def test_no_change_lends_the_rights_of_who_makes_it(users, receiver, chang
 async def test_who_takes_a_webhook_over_is_its_owner(users, receiver):
     await make(users, receiver, "ann")
     bob = await users.token(["bob"])
-    answer = await users.call("update", HOOK, {"take_over": True}, bob)
-    assert answer.data["owner"]["policies"] == ("bob", "default")
-    assert await owner(users) == answer.data["owner"]
+    response = await users.call("update", HOOK, {"take_over": True}, bob)
+    assert response.data["owner"]["policies"] == ("bob", "default")
+    assert await owner(users) == response.data["owner"]
     await write(users, "ann/a", "bob/a")
     assert await receiver.paths(1) == ["kv-v2/data/bob/a"]
     await users.policy("blind", HOOKS)
-    with pytest.raises(PermissionDenied) as refusal:
+    with pytest.raises(PermissionDenied) as denial:
         await users.call("update", HOOK, {"take_over": True}, await users.token(["blind"]))
-    assert "sys/events/subscribe/kv-v2/data-*" in refusal.value.hint
+    assert "sys/events/subscribe/kv-v2/data-*" in denial.value.hint
     assert (await owner(users))["policies"] == ("bob", "default")
 
 
@@ -96,12 +97,13 @@ async def test_others_cannot_have_the_events_of_the_owner_sent_to_themselves(use
     for change in ({"url": "http://127.0.0.1:1/"}, {"event_types": "*"}, {"filter": ""}, {"secret": ""}):
         if change == {"filter": ""}:
             await users.call("update", HOOK, {"filter": 'operation != "x"'}, ann)
-        with pytest.raises(PermissionDenied) as refusal:
+        with pytest.raises(PermissionDenied) as denial:
             await users.call("update", HOOK, change, bob)
-        assert "take_over=true" in refusal.value.hint
-    await users.call("update", HOOK, {"enabled": False, "url": receiver.url}, bob)  # the same URL as before
+        assert "take_over=true" in denial.value.hint
+    await users.call("update", HOOK, {"enabled": False, "url": receiver.url}, bob)  # The URL is unchanged.
     await users.call("update", HOOK, {"enabled": True}, bob)
-    await users.call("update", HOOK, {"filter": ""}, await users.token(["ann"]))  # the same permissions
+    # This token has the same permissions as the owner.
+    await users.call("update", HOOK, {"filter": ""}, await users.token(["ann"]))
     await write(users, "ann/a")
     assert await receiver.paths(1) == ["kv-v2/data/ann/a"]
 
@@ -121,9 +123,9 @@ async def test_a_token_with_fewer_policies_does_not_speak_for_its_owner(users, r
 async def test_the_webhook_of_a_disabled_or_deleted_person_gets_nothing(users, receiver):
     id_, login = await person(users, "ann", "ann")
     await users.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"}, (await login())[0])
-    shown = await owner(users)
-    assert (shown["entity_id"], shown["namespace"]) == (id_, "")
-    assert shown["entity_name"].startswith("entity_")
+    owner_info = await owner(users)
+    assert (owner_info["entity_id"], owner_info["namespace"]) == (id_, "")
+    assert owner_info["entity_name"].startswith("entity_")
     await users.call("update", f"identity/entity/id/{id_}", {"disabled": True})
     await write(users, "ann/a")
     await pending(users, 0)
@@ -133,11 +135,11 @@ async def test_the_webhook_of_a_disabled_or_deleted_person_gets_nothing(users, r
     await users.call("delete", f"identity/entity/id/{id_}")
     await write(users, "ann/c")
     await pending(users, 0)
-    told = await users.call("read", HOOK)
-    assert "owner is disabled or no longer exists" in told.warnings[0]
-    assert told.data["owner"]["entity_id"] == id_
-    answer = await users.call("update", HOOK, {"enabled": True})
-    assert "take_over=true" in answer.warnings[-1]
+    hook = await users.call("read", HOOK)
+    assert "owner is disabled or no longer exists" in hook.warnings[0]
+    assert hook.data["owner"]["entity_id"] == id_
+    response = await users.call("update", HOOK, {"enabled": True})
+    assert "take_over=true" in response.warnings[-1]
     await write(users, "ann/d")
     await pending(users, 0)
     assert receiver.posted.empty()
@@ -181,10 +183,10 @@ async def test_administrators_of_a_namespace_see_only_where_an_owner_above_comes
     assert await owner(server, namespace="a/") == {"namespace": ""}
     rules = f"{SUBSCRIBE} {HOOKS} {sees('ann')}"
     await server.call("update", "sys/policies/acl/ann", {"policy": rules}, namespace="a/")
-    made = await server.call("update", "auth/token/create", {"policies": ["ann"]}, namespace="a/")
-    await server.call("update", HOOK, {"take_over": True}, made.auth["client_token"], namespace="a/")
-    shown = await owner(server, namespace="a/")
-    assert (shown["namespace"], shown["policies"]) == ("a/", ("ann", "default"))
+    created = await server.call("update", "auth/token/create", {"policies": ["ann"]}, namespace="a/")
+    await server.call("update", HOOK, {"take_over": True}, created.auth["client_token"], namespace="a/")
+    owner_info = await owner(server, namespace="a/")
+    assert (owner_info["namespace"], owner_info["policies"]) == ("a/", ("ann", "default"))
     await write(server, "a", "ann/a", namespace="a/")
     assert await receiver.paths(1) == ["kv-v2/data/ann/a"]
 
@@ -193,7 +195,7 @@ async def test_files_do_not_change_the_owner_unless_they_say_so(users, receiver,
     token = await make(users, receiver, "ann")
     secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
     file = f"{HOOK}: {{url: {receiver.url}, event_types: [kv*], secret: {secret}}}"
-    home = Home(users, tmp_path)  # its requests are those of root
+    home = Home(users, tmp_path)  # It applies the files with the root token.
     await home.file("home.yaml", file).apply()
     assert (await owner(users))["policies"] == ("ann", "default")
     await users.call("update", HOOK, {"event_types": "kv-v2/data-*"}, token)
@@ -203,4 +205,4 @@ async def test_files_do_not_change_the_owner_unless_they_say_so(users, receiver,
     assert await home.apply() == [f"update {HOOK}: take_over"]
     assert (await owner(users))["policies"] == ("root",)
     await users.call("update", HOOK, {"take_over": True}, token)
-    assert not await home.apply()  # only once
+    assert not await home.apply()  # Ownership is taken only once.

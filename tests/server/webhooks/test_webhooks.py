@@ -1,4 +1,4 @@
-"""Webhooks post the events that their maker may see, until these have arrived."""
+"""Webhooks post the events that their owner may see, and retry until they are delivered."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ path "kv-v2/data/mine/*" { capabilities = ["list", "subscribe"] subscribe_event_
 
 
 def test_the_signature_is_that_of_the_specification():
-    """The published example of Standard Webhooks."""
+    """This is the published example of the Standard Webhooks specification."""
     webhook = Webhook(url="https://example.com", event_types=("*",), secret=SECRET)
     headers = webhook.headers("msg_p5jXN8AQM9LWM0D4loKWxJek", 1614265330, b'{"test": 2432232314}')
     assert headers["webhook-signature"] == "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
 
 
 async def test_events_are_posted_in_their_order_with_a_signature(server, receiver):
-    made = await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv-v2/data-write"})
-    assert "others on the network" in made.warnings[0]
+    created = await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv-v2/data-write"})
+    assert "others on the network" in created.warnings[0]
     await write(server, "a", "b", "c")
     await server.call("delete", "kv-v2/data/a")
     first = await receiver.next()
@@ -36,16 +36,16 @@ async def test_events_are_posted_in_their_order_with_a_signature(server, receive
     assert first.headers["Content-Type"] == "application/json"
     id_, time = first.headers["webhook-id"], int(first.headers["webhook-timestamp"])
     assert (id_, time) == (first.event["event"]["id"], int(server.clock.time()))
-    signed = Webhook(secret=made.data["secret"]).headers(id_, time, first.body)
+    signed = Webhook(secret=created.data["secret"]).headers(id_, time, first.body)
     assert first.headers["webhook-signature"] == signed["webhook-signature"]
 
     async def done():
         return (await server.call("read", HOOK)).data["pending"] == 0
 
     await until(done)
-    shown = (await server.call("read", HOOK)).data
-    assert "secret" not in shown
-    assert shown["last_success"] > shown["last_failure"] == shown["last_error"] == ""
+    hook = (await server.call("read", HOOK)).data
+    assert "secret" not in hook
+    assert hook["last_success"] > hook["last_failure"] == hook["last_error"] == ""
     assert (await server.call("list", "sys/events/webhooks")).data == {"keys": ["chat"]}
     assert receiver.posted.empty()
 
@@ -61,16 +61,16 @@ async def test_what_fails_is_posted_again_and_blocks_nothing_else(server, receiv
     await write(server, "a", "b")
     assert await receiver.paths(2) == ["kv-v2/data/a", "kv-v2/data/b"]
 
-    async def waits():
-        shown = (await server.call("read", HOOK)).data
-        return shown["pending"] == 1 and shown["last_success"] and shown["last_failure"]
+    async def is_pending():
+        hook = (await server.call("read", HOOK)).data
+        return hook["pending"] == 1 and hook["last_success"] and hook["last_failure"]
 
-    await until(waits)
+    await until(is_pending)
     receiver.answers = [503]
     server.clock.advance(6)
-    again = await receiver.next()
-    assert again.event["event"]["metadata"]["path"] == "kv-v2/data/a"
-    assert int(again.headers["webhook-timestamp"]) == int(server.clock.time())
+    retry = await receiver.next()
+    assert retry.event["event"]["metadata"]["path"] == "kv-v2/data/a"
+    assert int(retry.headers["webhook-timestamp"]) == int(server.clock.time())
 
     async def failed():
         return "503" in (await server.call("read", HOOK)).data["last_error"]
@@ -79,8 +79,8 @@ async def test_what_fails_is_posted_again_and_blocks_nothing_else(server, receiv
     server.clock.advance(90_000)  # more than a day
 
     async def lost():
-        shown = (await server.call("read", HOOK)).data
-        return (shown["pending"], shown["lost"]) == (0, 1)
+        hook = (await server.call("read", HOOK)).data
+        return (hook["pending"], hook["lost"]) == (0, 1)
 
     await until(lost)
     assert receiver.posted.empty()
@@ -108,7 +108,8 @@ async def test_only_what_the_maker_may_see_is_posted(server, receiver):
     await write(server, "mine/b")
     assert await receiver.paths(2) == ["kv-v2/data/mine/a", "kv-v2/data/mine/b"]
     await server.policy("mine", 'path "x" { capabilities = ["read"] }')
-    await server.call("update", "sys/events/webhooks/all", {"url": receiver.url, "event_types": "kv*"})  # by root
+    # The root token owns this webhook.
+    await server.call("update", "sys/events/webhooks/all", {"url": receiver.url, "event_types": "kv*"})
     await write(server, "mine/c", "d")
     assert await receiver.paths(2) == ["kv-v2/data/mine/c", "kv-v2/data/d"]
     assert (await server.call("read", HOOK)).data["pending"] == 0
@@ -162,8 +163,8 @@ async def test_the_queue_is_bounded(server, monkeypatch, caplog):
     await write(server, *"abcde")
 
     async def full():
-        shown = (await server.call("read", HOOK)).data
-        return (shown["pending"], shown["lost"]) == (3, 2)
+        hook = (await server.call("read", HOOK)).data
+        return (hook["pending"], hook["lost"]) == (3, 2)
 
     await until(full)
     assert caplog.text.count("loses events") == 1

@@ -1,4 +1,4 @@
-"""What a worker learns when it cannot read stored entries."""
+"""The errors that a worker gets when it cannot read stored entries."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from caveau.server.workers.entries import Entries
 
 
 async def test_only_the_end_of_the_server_is_an_error():
-    """A worker that ends by itself would log one, although nothing is wrong."""
-    for ends in (True, False):
+    """Otherwise, a worker that shuts down normally would log an error."""
+    for server_exits in (True, False):
         ours, theirs = socket.socketpair()
         entries = Entries(*await asyncio.open_unix_connection(sock=ours))
-        asked = asyncio.ensure_future(entries.get("a"))
+        pending = asyncio.ensure_future(entries.get("a"))
         await asyncio.sleep(0)
-        if ends:
+        if server_exits:
             theirs.close()
             with pytest.raises(StoreError):
-                await asked
+                await pending
         await entries.close()
         await asyncio.wait([entries._hearing])
-        assert asked.done() is ends
-        asked.cancel()
+        assert pending.done() is server_exits
+        pending.cancel()
         theirs.close()

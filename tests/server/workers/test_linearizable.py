@@ -1,4 +1,4 @@
-"""Whatever happens to the workers, their clients see one server."""
+"""Requests stay linearizable while workers are paused or killed."""
 
 from __future__ import annotations
 
@@ -22,14 +22,16 @@ VALUES = itertools.count()
 
 
 def converse(port: int, history: dict[str, list[Operation]], seed: int) -> None:
-    """One client that reads and writes, and connects anew now and then: to whoever has time."""
+    """Run one client that reads and writes at random. It reconnects occasionally, so that it reaches different
+    processes.
+    """
     rng = random.Random(seed)
     client = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     for _ in range(REQUESTS):
         key, value = f"k{rng.randrange(KEYS)}", None
         path, headers = f"/v1/secret/data/{key}", {"X-Vault-Token": "root"}
         kind = rng.choices([Kind.READ, Kind.WRITE], [3, 1])[0]
-        began, answer = time.monotonic(), None
+        began, finished = time.monotonic(), None
         try:
             if kind is Kind.READ:
                 client.request("GET", path, headers=headers)
@@ -37,17 +39,17 @@ def converse(port: int, history: dict[str, list[Operation]], seed: int) -> None:
                 value = str(next(VALUES))
                 client.request("POST", path, json.dumps({"data": {"value": value}}), headers)
             response = client.getresponse()
-            found = json.loads(response.read())["data"]
+            data = json.loads(response.read())["data"]
             assert response.status == 200
-            answer = time.monotonic()
-        except (OSError, http.client.HTTPException):  # its worker was killed
+            finished = time.monotonic()
+        except (OSError, http.client.HTTPException):  # The client's worker was killed.
             if kind is Kind.WRITE:
                 history[key].append(Operation(kind, began, value=value))
         else:
             if kind is Kind.READ:
-                value, found = found["data"]["value"], found["metadata"]
-            history[key].append(Operation(kind, began, answer, value, found["version"]))
-        if answer is None or rng.random() < 0.05:
+                value, data = data["data"]["value"], data["metadata"]
+            history[key].append(Operation(kind, began, finished, value, data["version"]))
+        if finished is None or rng.random() < 0.05:
             client.close()
     client.close()
 

@@ -1,4 +1,6 @@
-"""Audit entries of workers go to the device that they were written for, or the request to the server."""
+"""A worker's audit entries reach the device that they were written for. If they cannot, the request is forwarded to the
+server.
+"""
 
 from __future__ import annotations
 
@@ -38,16 +40,16 @@ async def test_entries_for_a_device_that_was_disabled_are_refused(server, tmp_pa
     _, relay = await loop.create_unix_connection(Relay, sock=ours)
 
     async def error(entry):
-        answered = loop.create_future()
-        relay.send([entry], answered.set_result)
-        return await answered
+        acknowledged = loop.create_future()
+        relay.send([entry], acknowledged.set_result)
+        return await acknowledged
 
-    long = b"x" * (1 << 20) + b"\n"  # takes several turns to arrive
+    long = b"x" * (1 << 20) + b"\n"  # This takes several event loop iterations to arrive.
     assert [await error(entry) for entry in (b"one\n", long, b"two\n")] == ["", "", ""]
     assert (await asyncio.to_thread(first.read_bytes)).endswith(b"one\n" + long + b"two\n")
     await server.call("delete", "sys/audit/file")
     assert await error(b"three\n") == "it was disabled"
-    await enable(server, second)  # at the same path
+    await enable(server, second)  # The new device has the same path.
     assert await error(b"four\n") == "it was disabled"
     assert "four" not in await asyncio.to_thread(second.read_text)
     relay.close()
@@ -59,7 +61,7 @@ async def test_the_server_answers_requests_that_a_worker_cannot_record(server, t
     await server.call("update", "kv-v1/a", {"x": 1})
     await enable(server, log)
     await asyncio.to_thread(log.unlink)
-    await asyncio.to_thread(log.mkdir)  # where nothing can be written
+    await asyncio.to_thread(log.mkdir)  # A directory in place of the file makes writes fail.
     with pytest.raises(AuditFailed):
         await server.call("read", "kv-v1/a")
     listener, by_the_server = ListenerConfig(), Response(data={"x": 1})

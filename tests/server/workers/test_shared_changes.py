@@ -1,4 +1,4 @@
-"""What the server notes, workers read: all of it, or they know that they do not know."""
+"""Workers either read every changed key that the server records, or learn that they have missed some."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_notes_go_round():
         changes.note([f"key {number}"])
         if number % 7 == 0:
             position, changed = changes.read(position)
-            assert changed == {f"key {each}" for each in range(max(0, number - 6), number + 1)}
+            assert changed == {f"key {previous}" for previous in range(max(0, number - 6), number + 1)}
     assert changes.end > 1.5 * module._ROOM
 
 
@@ -60,7 +60,7 @@ def test_a_reader_that_comes_too_late_learns_that_it_missed_changes():
 
 
 def test_a_note_that_is_not_visible_yet_is_read_the_next_time():
-    """A processor may show where the notes end before it shows the notes."""
+    """A CPU may make the new end position visible before the record itself."""
     changes = SharedChanges()
     changes.note(["a"])
     middle = changes.end

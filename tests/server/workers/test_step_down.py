@@ -10,7 +10,7 @@ import pytest
 from caveau.tests.three import Three
 from caveau.tests.waiting import until
 
-CLIENTS = 9  # of which each process gets some
+CLIENTS = 9  # Enough for every process to get some.
 
 
 @pytest.mark.slow
@@ -32,9 +32,9 @@ def test_connections_stay_usable_when_another_node_leads(tmp_path):
 
         def write(client: http.client.HTTPConnection) -> int:
             client.request("POST", "/v1/kv/a", json.dumps({"a": 1}), {"X-Vault-Token": three.token})
-            answer = client.getresponse()
-            answer.read()
-            return answer.status
+            response = client.getresponse()
+            response.read()
+            return response.status
 
         assert {write(client) for client in clients} == {204}
         a.client.sys.step_down()

@@ -1,4 +1,4 @@
-"""Which worker processes there are, while they come and go."""
+"""The set of worker processes stays correct while workers exit and are replaced."""
 
 from __future__ import annotations
 
@@ -19,6 +19,6 @@ def test_worker_that_all_were_renewed_after_is_not_replaced_besides(monkeypatch:
     monkeypatch.setattr(Workers, "_start", start)
     team = Workers(ServerConfig(worker_processes=2))
     team._namespaces = namespaces = object()
-    team._fill(namespaces)  # after a reload, a moment after worker 1 had ended by itself
+    team._fill(namespaces)  # Simulate a reload just after worker 1 exited.
     team._fill(namespaces)
     assert started == [0, 1]

@@ -1,4 +1,4 @@
-"""A server with worker processes answers as one without, whoever of them is asked."""
+"""A server with worker processes behaves like one without, regardless of which process handles a request."""
 
 from __future__ import annotations
 
@@ -20,21 +20,22 @@ from caveau.tests.server.audit.test_devices import Collector
 from caveau.tests.server.running import Run
 
 WORKERS = 2
-CLIENTS = 9  # of which each process gets some
+CLIENTS = 9  # Enough for every process to get some.
 TEXT = base64.b64encode(b"x" * 64).decode()
 
 
 class Team:
-    """A server in development mode with workers, and connections to it."""
+    """A dev server with worker processes, and client connections to it."""
 
     def __init__(self, run: Run, context: ssl.SSLContext | None = None) -> None:
         self.run, self._context = run, context
-        self.port = int(re.findall(r'addr: "127\.0\.0\.1:(\d+)"', run.out)[-1])  # after that of -dev
+        # The last listener, because the one of -dev comes first.
+        self.port = int(re.findall(r'addr: "127\.0\.0\.1:(\d+)"', run.out)[-1])
         self.clients: list[http.client.HTTPConnection] = []
         self.ready(WORKERS)
 
     def ready(self, times: int) -> None:
-        """Wait until so many workers have been ready in all, and connect."""
+        """Wait until a total of ``times`` workers have become ready, and then reconnect the clients."""
         self.run.wait_for(lambda: len(self.pids) >= times)
         self.connect()
 
@@ -56,11 +57,11 @@ class Team:
     def ask(self, client: int, method: str, path: str, body: object = None, token: str = "root") -> tuple[int, dict]:
         connection = self.clients[client % CLIENTS]
         connection.request(method, f"/v1/{path}", None if body is None else json.dumps(body), {"X-Vault-Token": token})
-        answer = connection.getresponse()
-        return answer.status, json.loads(answer.read() or b"{}")
+        response = connection.getresponse()
+        return response.status, json.loads(response.read() or b"{}")
 
     def all(self, method: str, path: str, body: object = None, token: str = "root") -> list[tuple[int, dict]]:
-        """What each client is answered, one after the other."""
+        """Send the request from each client in turn, and return each status and body."""
         return [self.ask(client, method, path, body, token) for client in range(CLIENTS)]
 
     def statuses(self, *request: object) -> set[int]:
@@ -68,7 +69,7 @@ class Team:
 
     @property
     def pids(self) -> list[int]:
-        """The workers that were there, the youngest last."""
+        """The process IDs of all workers so far, oldest first."""
         return [int(pid) for pid in re.findall(r"worker process (\d+) is ready", self.run.log)]
 
 
@@ -96,6 +97,7 @@ def start(tmp_path):
 
 
 def alive(pid: int) -> bool:
+    """Return whether a process is still running after waiting up to a minute for it to exit."""
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         with contextlib.suppress(FileNotFoundError):
@@ -115,7 +117,9 @@ def team(start) -> Iterator[Team]:
 def test_a_write_is_visible_to_all_clients(team):
     for value in range(3 * CLIENTS):
         assert team.ask(value, "POST", "secret/data/a", {"data": {"value": value}})[0] == 200
-        assert [answer["data"]["data"]["value"] for _, answer in team.all("GET", "secret/data/a")] == [value] * CLIENTS
+        assert [response["data"]["data"]["value"] for _, response in team.all("GET", "secret/data/a")] == [
+            value
+        ] * CLIENTS
 
 
 def test_workers_do_answer(start):
@@ -124,8 +128,8 @@ def test_workers_do_answer(start):
         assert team.statuses("GET", "secret/config") == {200}
     team.run.wait_for(lambda: team.run.log.count("path=/v1/secret/config") == 3 * CLIENTS)
     lines = [line for line in team.run.log.splitlines() if "path=/v1/secret/config" in line]
-    by = [re.findall(r"worker=(\d+)", line) for line in lines]
-    assert sorted(by.count([str(pid)]) for pid in team.pids) == [9, 9]
+    workers = [re.findall(r"worker=(\d+)", line) for line in lines]
+    assert sorted(workers.count([str(pid)]) for pid in team.pids) == [9, 9]
 
 
 def test_log_levels_apply_to_all_workers(start):
@@ -146,7 +150,7 @@ def test_a_changed_policy_applies_to_all_workers_immediately(team):
     for client in range(4):
         team.ask(client, "PUT", "sys/policies/acl/own", policy)
         token = team.ask(client, "POST", "auth/token/create", {"policies": ["own"]})[1]["auth"]["client_token"]
-        for _ in range(5):  # the short way too
+        for _ in range(5):  # Repeat the request to exercise the cached path too.
             assert team.statuses("GET", "secret/data/a", None, token) == {200}
         if client % 2:
             team.ask(client, "POST", "auth/token/revoke", {"token": token})
@@ -161,33 +165,36 @@ def test_mounts_and_keys_come_and_go(team):
         assert team.ask(client, "POST", "transit/keys/k", {})[0] == 200
         for version in range(1, 4):
             for _ in range(5):
-                found = team.all("POST", "transit/encrypt/k", {"plaintext": TEXT})
-                assert {answer["data"]["ciphertext"][:9] for _, answer in found} == {f"vault:v{version}:"}
+                responses = team.all("POST", "transit/encrypt/k", {"plaintext": TEXT})
+                assert {response["data"]["ciphertext"][:9] for _, response in responses} == {f"vault:v{version}:"}
             team.ask(version, "POST", "transit/keys/k/rotate", {})
-        assert team.ask(client, "POST", "sys/rotate")[0] == 204  # the barrier's key: workers meet entries of a new one
+        # Rotate the barrier key, so that workers see entries encrypted with a new one.
+        assert team.ask(client, "POST", "sys/rotate")[0] == 204
         team.ask(client, "POST", "secret/data/a", {"data": {"client": client}})
-        assert {answer["data"]["data"]["client"] for _, answer in team.all("GET", "secret/data/a")} == {client}
+        assert {response["data"]["data"]["client"] for _, response in team.all("GET", "secret/data/a")} == {client}
         assert team.ask(client, "DELETE", "sys/mounts/transit")[0] == 204
         assert team.statuses("POST", "transit/encrypt/k", {"plaintext": TEXT}) == {404}
 
 
 def test_tokens_have_the_same_issuer_whoever_signs_them(team):
-    """Without api_addr, it contains the address of the server, which has found a free port."""
-    (issuer,) = {answer["issuer"] for _, answer in team.all("GET", "identity/oidc/.well-known/openid-configuration")}
+    """Without api_addr, the issuer contains the server's address, whose port was chosen at startup."""
+    (issuer,) = {
+        response["issuer"] for _, response in team.all("GET", "identity/oidc/.well-known/openid-configuration")
+    }
     assert issuer.startswith("http://127.0.0.1:")
 
 
 def test_changed_cors_origins_apply_to_all_workers_immediately(team):
     def allowed():
-        found = set()
+        origins = set()
         for client in team.clients:
             client.request(
                 "OPTIONS", "/v1/secret/config", None, {"Origin": "https://a", "Access-Control-Request-Method": "GET"}
             )
-            answer = client.getresponse()
-            answer.read()
-            found.add(answer.headers["Access-Control-Allow-Origin"])
-        return found
+            response = client.getresponse()
+            response.read()
+            origins.add(response.headers["Access-Control-Allow-Origin"])
+        return origins
 
     for client in range(4):
         assert team.ask(client, "POST", "sys/config/cors", {"allowed_origins": "https://a"})[0] == 204
@@ -197,8 +204,8 @@ def test_changed_cors_origins_apply_to_all_workers_immediately(team):
 
 
 def test_a_token_of_two_uses_is_good_for_two(team):
-    made = team.ask(0, "POST", "auth/token/create", {"num_uses": 2, "policies": ["root"]})[1]
-    statuses = [status for status, _ in team.all("GET", "secret/config", None, made["auth"]["client_token"])]
+    created = team.ask(0, "POST", "auth/token/create", {"num_uses": 2, "policies": ["root"]})[1]
+    statuses = [status for status, _ in team.all("GET", "secret/config", None, created["auth"]["client_token"])]
     assert statuses == [200] * 2 + [403] * (CLIENTS - 2)
 
 
@@ -247,14 +254,14 @@ def test_audit_devices_have_every_request_of_all(start, tmp_path):
     ids = []
     for _ in range(4):
         team.ask(1, "POST", "secret/data/a", {"data": {"a": 1}})
-        for token in ("root", limited):  # the server counts the uses
-            ids += [answer["request_id"] for _, answer in team.all("GET", "secret/data/a", None, token)]
+        for token in ("root", limited):  # Requests with limited uses are handled by the main process.
+            ids += [response["request_id"] for _, response in team.all("GET", "secret/data/a", None, token)]
     entries = [json.loads(line) for line in log.read_text().splitlines()]
     for kind in ("request", "response"):
-        recorded = [each["request"]["id"] for each in entries if each["type"] == kind]
-        assert [each for each in recorded if each in ids] == ids
+        recorded = [entry["request"]["id"] for entry in entries if entry["type"] == kind]
+        assert [request_id for request_id in recorded if request_id in ids] == ids
     log.unlink()
-    log.mkdir()  # where nothing can be written
+    log.mkdir()  # A directory in place of the file makes writes fail.
     assert team.statuses("GET", "secret/data/a") == {500}
     log.rmdir()
     assert team.statuses("GET", "secret/data/a") == {200}
@@ -266,7 +273,7 @@ def test_an_audit_device_from_a_reload_has_every_request_of_all(start, tmp_path)
         file.write(f'audit "file" "main" {{\n options {{\n file_path = "{tmp_path}/audit.log"\n }}\n}}\n')
     team.run.process.send_signal(signal.SIGHUP)
     team.ready(2 * WORKERS)
-    ids = {answer["request_id"] for _, answer in team.all("GET", "secret/config")}
+    ids = {response["request_id"] for _, response in team.all("GET", "secret/config")}
     assert ids <= {json.loads(line)["request"]["id"] for line in (tmp_path / "audit.log").read_text().splitlines()}
 
 
@@ -274,7 +281,8 @@ def test_metrics_are_those_of_all(start):
     team = start("", "tls_disable = true\n telemetry {\n unauthenticated_metrics_access = true\n }")
 
     def counted(name):
-        team.clients[0].request("GET", "/v1/sys/metrics?format=prometheus")  # it counts since the start
+        # The Prometheus format has totals since startup.
+        team.clients[0].request("GET", "/v1/sys/metrics?format=prometheus")
         text = team.clients[0].getresponse().read().decode()
         return float(re.search(rf"^vault_core_{name} (\S+)", text, re.MULTILINE)[1])
 
@@ -282,9 +290,9 @@ def test_metrics_are_those_of_all(start):
         assert team.statuses("GET", "secret/config") == {200}
     for name in ("handle_request_count", 'response_status_code{code="200",type="2xx"}'):
         team.run.wait_for(lambda name=name: counted(name) >= 50 * CLIENTS)
-    for status, found in team.all("GET", "sys/metrics", None, ""):
+    for status, metrics in team.all("GET", "sys/metrics", None, ""):
         assert status == 200
-        assert {each["Value"] for each in found["Gauges"] if each["Name"] == "vault.core.active"} == {1}
+        assert {gauge["Value"] for gauge in metrics["Gauges"] if gauge["Name"] == "vault.core.active"} == {1}
 
 
 def test_a_reload_reaches_all(start, tmp_path):
@@ -295,9 +303,9 @@ def test_a_reload_reaches_all(start, tmp_path):
     team.ready(2 * WORKERS)
     for client in team.clients:
         client.request("GET", "/v1/secret/config", headers={"X-Vault-Token": "root"})
-        answer = client.getresponse()
-        assert (answer.status, answer.headers["X-Own"]) == (200, "new")
-        answer.read()
+        response = client.getresponse()
+        assert (response.status, response.headers["X-Own"]) == (200, "new")
+        response.read()
 
 
 @pytest.mark.parametrize("times", [1, 2])
@@ -316,7 +324,7 @@ def test_with_tls(start, authority):
                  ssl.create_default_context(cafile=authority.pem))  # fmt: skip
     for value in range(CLIENTS):
         assert team.ask(value, "POST", "secret/data/a", {"data": {"value": value}})[0] == 200
-        assert {answer["data"]["data"]["value"] for _, answer in team.all("GET", "secret/data/a")} == {value}
+        assert {response["data"]["data"]["value"] for _, response in team.all("GET", "secret/data/a")} == {value}
 
 
 def test_certificates_from_other_files_reach_all(start, tmp_path, authority):
@@ -331,7 +339,7 @@ def test_certificates_from_other_files_reach_all(start, tmp_path, authority):
 
 
 def test_clients_that_write_are_passed_to_the_server(start):
-    """Without noticing: the connection is the same."""
+    """The connection itself is handed over, so clients do not notice."""
     team = start('log_requests_level = "info"')
     for value in range(12):
         assert team.statuses("POST", "secret/data/a", {"data": {"value": value}}) == {200}
@@ -355,12 +363,14 @@ def test_audit_devices_outlast_their_certificates_in_all_processes(start, tmp_pa
             f'audit "http" "far" {{\n options {{\n uri = "https://127.0.0.1:{collector.server_port}"\n'
             f' tls_ca_file = "{trusted}"\n }}\n}}'
         )
-        trusted.unlink()  # the server has read it, but the next workers cannot
+        trusted.unlink()  # The server has already read the file, but new workers cannot.
         team.run.process.send_signal(signal.SIGHUP)
         team.ready(2 * WORKERS)
-        ids = {answer["request_id"] for _, answer in team.all("GET", "secret/config")}
+        ids = {response["request_id"] for _, response in team.all("GET", "secret/config")}
 
         def recorded():
-            return {json.loads(line)["request"]["id"] for _, _, body in collector.got for line in body.splitlines()}
+            return {
+                json.loads(line)["request"]["id"] for _, _, body in collector.requests for line in body.splitlines()
+            }
 
         team.run.wait_for(lambda: ids <= recorded())
