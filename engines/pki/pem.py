@@ -60,7 +60,7 @@ async def bundle(text: str) -> Bundle:
     """Return the certificates and the validated private keys in ``text``. Raises InvalidRequest for any bad block."""
     certificates, keys = await run_in_thread(_parse_bundle, text)
     for description, key in keys.items():
-        await _validate(key, description)
+        await validate_private_key(key, description)
     return Bundle(tuple(certificates), tuple(keys.values()))
 
 
@@ -92,12 +92,12 @@ def certificate(text: str) -> x509.Certificate:
 async def private_key(text: str) -> PrivateKey:
     """Return the first private key in ``text``, after validating it. Raises InvalidRequest."""
     key = await run_in_thread(stored_private_key, text)
-    await _validate(key, "private key")
+    await validate_private_key(key, "private key")
     return key
 
 
 def stored_private_key(text: str) -> PrivateKey:
-    """Return the first private key in a ``text`` that ``private_key`` has accepted before, without validating it."""
+    """Return the first private key in ``text``. If it is untrusted, call ``validate_private_key`` before using it."""
     for label, der in _blocks(text, "provided private key"):
         if label.endswith("PRIVATE KEY"):
             return _private_key(label, der, "private key")
@@ -210,7 +210,7 @@ def _private_key(label: str, der: bytes, description: str) -> PrivateKey:
     return key
 
 
-async def _validate(key: PrivateKey, description: str) -> None:
+async def validate_private_key(key: PrivateKey, description: str) -> None:
     """Raise InvalidRequest if ``key`` is an invalid RSA key. Other keys are validated when they are parsed.
 
     Each key is a separate job in the thread pool, so the work stops when the request times out or is cancelled.

@@ -9,6 +9,7 @@ from cryptography import x509
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
+from ...framework.offload import run_in_thread
 from ...framework.params import Field, Params
 from ...framework.routes import update
 from ...framework.secret_keeper import nothing
@@ -46,10 +47,11 @@ class RevocationRoutes(Status):
         """Revoke a certificate, with its private key as proof of ownership."""
         if not p.private_key:
             raise InvalidRequest("Must have private key to revoke via the /revoke-with-key path.")
-        private = await pem.private_key(p.private_key)
+        private = await run_in_thread(pem.stored_private_key, p.private_key)
         certificate = await self._meant(req, p)
         if spki(private.public_key()) != spki(check_key(certificate.public_key())):
             raise InvalidRequest("the private key is not that of the certificate")
+        await pem.validate_private_key(private, "private key")  # last, because it can take a second
         return await self._revoke(req, certificate)
 
     @update("issuer/{issuer_ref}/revoke")

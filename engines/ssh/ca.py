@@ -9,7 +9,7 @@ from typing import Annotated, Any, ClassVar, Final
 
 from ...framework.errors import InvalidRequest, existing
 from ...framework.messages import Request, Response
-from ...framework.offload import run_in_thread
+from ...framework.offload import make
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import compile_template, delete, list_, read, update
 from .issuers import DEFAULT, Issuer, Issuers
@@ -180,7 +180,7 @@ class CaRoutes(Store):
 async def _new(p: KeyParams) -> Issuer:
     """Create an issuer from the key in the request, or from a newly generated one. Raises InvalidRequest."""
     if p.private_key:
-        key = await run_in_thread(parse_private, p.private_key)
+        key = await make(parse_private, p.private_key)  # too slow for the threads that sign
         public = cleaned(p.public_key).lstrip() or public_text(key)
         try:
             matches = PublicKey.parse(public).blob == PublicKey.parse(public_text(key)).blob

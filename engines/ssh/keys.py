@@ -92,9 +92,9 @@ def private_text(key: PrivateKey) -> str:
 def parse_private(text: str) -> PrivateKey:
     """Parse a private key in OpenSSH or PEM format. Raises InvalidRequest, whose message never includes the key."""
     data = cleaned(text).strip().encode() + b"\n"
-    try:
+    try:  # ``is_consistent`` validates RSA keys below. See ``rsa_keys`` for why the loaders must not.
         if b"BEGIN OPENSSH" in data:
-            key: object = load_ssh_private_key(data, None)
+            key: object = load_ssh_private_key(data, None, unsafe_skip_rsa_key_validation=True)
         else:
             key = load_pem_private_key(data, None, unsafe_skip_rsa_key_validation=True)
     except TypeError:

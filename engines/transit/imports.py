@@ -155,9 +155,8 @@ class ImportRoutes(Keys):
             padding = key_wrapping.oaep(p.hash_function)
             wrapped = decode(p.ciphertext)
             wrapping_key = await self._own(storage)
-            material = await run_in_thread(
-                lambda: private_material(type_, key_wrapping.unwrap(wrapped, wrapping_key, padding))
-            )
+            run = make if type_.family == "rsa" else run_in_thread  # validation is too slow for the threads that sign
+            material = await run(lambda: private_material(type_, key_wrapping.unwrap(wrapped, wrapping_key, padding)))
         elif not type_.family:
             raise InvalidRequest("provided type does not support public_key import")
         else:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 from caveau.engines.pki import issuance
 from caveau.framework.errors import InvalidRequest, Unavailable
+from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, rsa
@@ -279,3 +280,13 @@ async def test_resigning_a_crl_with_a_malformed_entry_extension(ca):
     malformed = await ca.post("issuer/default/sign-revocation-list", revoked_certs=[entry])
     with pytest.raises(InvalidRequest, match="CRL 1 has an entry with a malformed extension"):
         await ca.post("issuer/default/resign-crls", crls=[malformed["crl"]])
+
+
+async def test_revoke_with_key_validates_only_the_key_of_the_certificate(ca, old):
+    key = RSA_WITH_COMPOSITE_FACTOR
+    text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    await ca.post("issuers/import/cert", pem_bundle=old(7))
+    with pytest.raises(InvalidRequest, match="not that of the certificate"):
+        await ca.post("revoke-with-key", certificate=old(8, RSA.public_key()), private_key=text)
+    with pytest.raises(InvalidRequest, match="do not belong together"):
+        await ca.post("revoke-with-key", certificate=old(9, key.public_key()), private_key=text)

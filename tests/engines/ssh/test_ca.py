@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 from caveau.engines.ssh import Ssh
+from caveau.engines.ssh.keys import parse_private
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.tests.rsa_keys import RSA
+from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     BestAvailableEncryption,
@@ -129,3 +130,10 @@ async def test_a_key_that_belongs_in_an_hsm_is_not_created_here(ssh):
         await ssh("update", "config/ca", managed_key_name="hsm")
     assert not await ssh.keys()
     await ssh("update", "config/ca", managed_key_name="", key_type="ed25519")  # as Terraform sends it
+
+
+def test_an_openssh_rsa_key_is_validated_without_holding_the_gil():
+    """OpenSSL's check blocks the event loop for seconds. The error message shows which check has rejected the key."""
+    text = RSA_WITH_COMPOSITE_FACTOR.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()).decode()
+    with pytest.raises(InvalidRequest, match="not a valid RSA key"):
+        parse_private(text)
