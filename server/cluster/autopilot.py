@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Field
 from ...framework.errors import CaveauError, InvalidRequest
@@ -18,7 +18,9 @@ from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS
 from ...storage.raft.interface import Peer, Server, Status
-from .local_node import LocalNode
+
+if TYPE_CHECKING:  # every server imports this module, and only one with Raft storage should load the Raft driver
+    from .local_node import LocalNode
 
 _log = logging.getLogger(__name__)
 
