@@ -1,9 +1,9 @@
-"""Cancels a call to a plugin when its client has disconnected, unless that could lose a credential.
+"""Cancels a slow login in a plugin when its client has disconnected.
 
-gRPC discards the response of a cancelled call, and the plugin can no longer write to storage for it. Cancelling at the
-wrong moment would leave a credential without a lease, or a rotated password that was never stored. So only slow reads
-and logins are cancelled, and only while nothing suggests that they have side effects. All other calls run to
-completion, and their leases expire as usual.
+gRPC discards the response of a cancelled call, so a credential that the plugin has already created would never get a
+lease, and never be revoked. Nothing reveals in advance whether a request creates one: many reads do. Only a login is
+safe to cancel, because it is the server that creates the token. All other calls run to completion, and their leases
+expire as usual.
 """
 
 from __future__ import annotations
@@ -14,46 +14,27 @@ from contextlib import asynccontextmanager
 
 from ..framework.errors import Unavailable
 from ..framework.messages import Request
-from .storage import TrackedCall
 
 CHECK_INTERVAL_SECONDS = 3.0
-"""How often a call checks for its client. A call that is faster than this is never cancelled."""
-_READ_OPERATIONS = ("read", "list", "header")
+"""How often a login checks for its client. A login that is faster than this is never cancelled."""
 
 
-class DisconnectPolicy:
-    """Decides which calls to the plugin of one mount may be cancelled."""
+@asynccontextmanager
+async def cancel_on_disconnect(req: Request) -> AsyncIterator[None]:
+    """Cancel the block and raise Unavailable if the client disconnects."""
+    try:
+        async with asyncio.timeout(None) as deadline:
+            watcher = asyncio.create_task(_expire_on_disconnect(req, deadline))
+            try:
+                yield
+            finally:
+                watcher.cancel()
+    except TimeoutError:
+        raise Unavailable("the request was cancelled because the client disconnected") from None
 
-    def __init__(self) -> None:
-        self._leasing_prefixes = {"creds"}  # the first segments of paths that issue leases; this one by convention
 
-    def record_lease(self, path: str) -> None:
-        """Remember that reads of ``path`` and its siblings issue leases."""
-        self._leasing_prefixes.add(_first_segment(path))
-
-    @asynccontextmanager
-    async def cancel_on_disconnect(self, req: Request, call: TrackedCall, *, is_login: bool) -> AsyncIterator[None]:
-        """Cancel the block and raise Unavailable if the client has disconnected and ``call`` is safe to abandon."""
-        if not is_login and req.op not in _READ_OPERATIONS:
-            yield
-            return
-        try:
-            async with asyncio.timeout(None) as deadline:
-                watcher = asyncio.create_task(self._expire_on_disconnect(req, call, deadline))
-                try:
-                    yield
-                finally:
-                    watcher.cancel()
-        except TimeoutError:
-            raise Unavailable("the request was cancelled because the client disconnected") from None
-
-    async def _expire_on_disconnect(self, req: Request, call: TrackedCall, deadline: asyncio.Timeout) -> None:
+async def _expire_on_disconnect(req: Request, deadline: asyncio.Timeout) -> None:
+    await asyncio.sleep(CHECK_INTERVAL_SECONDS)
+    while not req.client_disconnected:  # noqa: ASYNC110 - connections have no event, which would cost every request
         await asyncio.sleep(CHECK_INTERVAL_SECONDS)
-        while not req.client_disconnected:  # noqa: ASYNC110 - connections have no event, which would cost every request
-            await asyncio.sleep(CHECK_INTERVAL_SECONDS)
-        if not call.has_written and _first_segment(req.path) not in self._leasing_prefixes:
-            deadline.reschedule(asyncio.get_running_loop().time())
-
-
-def _first_segment(path: str) -> str:
-    return path.partition("/")[0]
+    deadline.reschedule(asyncio.get_running_loop().time())

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import Annotated, Any, cast
 
@@ -19,7 +19,7 @@ from ..framework.protobuf import Empty
 from ..framework.routes import Route, delete, head, list_, patch, read, update
 from ..framework.storage import View
 from ..framework.tasks import Group, end, wait_at_most
-from .cancellation import DisconnectPolicy
+from .cancellation import cancel_on_disconnect
 from .errors import MethodNotImplemented, PluginNotStarted
 from .instance import PluginInstance
 from .probe import backend_kind
@@ -68,7 +68,6 @@ class PluginEngine(HostedEngine):
         self._instance = PluginInstance(spec, pool, self._set_up_backend)
         self._storage = PluginStorage(self.system)
         self._encoder = RequestEncoder(context.mount_point, spec.name, context.accessor)
-        self._disconnect_policy = DisconnectPolicy()
         self._special_paths: SpecialPaths | None = None  # unknown until the plugin has started
         self._tasks = Group()
         self._background_start: asyncio.Task[None] | None = None
@@ -183,12 +182,10 @@ class PluginEngine(HostedEngine):
         """Let the plugin handle a client's request."""
         is_login = self._instance.spec.kind == "auth" and self._is_unauthenticated(req.path)
         async with (
-            self._storage.track_call(req.storage) as call,
-            self._disconnect_policy.cancel_on_disconnect(req, call, is_login=is_login),
+            self._storage.track_call(req.storage) as call_id,
+            cancel_on_disconnect(req) if is_login else nullcontext(),
         ):
-            response = await self._handle(req, req.op, call_id=call.id)
-        if response is not None and response.lease is not None:
-            self._disconnect_policy.record_lease(req.path)
+            response = await self._handle(req, req.op, call_id=call_id)
         if response is not None and response.auth is not None:
             response.auth.internal = {**response.auth.internal, "issue_time": self.clock.time()}
         return response

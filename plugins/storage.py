@@ -27,21 +27,13 @@ _WAL_PREFIX = "wal/"
 _MAX_ABANDONED_CALLS = 256
 
 
-class TrackedCall:
-    """A request that the plugin is handling. ``has_written``: whether the plugin may have written to storage for it."""
-
-    def __init__(self, call_id: str) -> None:
-        self.id = call_id
-        self.has_written = False
-
-
 class PluginStorage:
     def __init__(self, system: System) -> None:
         self._system = system
         self._call_ids = itertools.count(1)
-        self._calls: dict[str, TrackedCall] = {}
+        self._active_call_ids = set[str]()
         self._abandoned_call_ids = deque[str](maxlen=_MAX_ABANDONED_CALLS)
-        self._deferred_deletions: dict[str, TrackedCall] = {}  # by WAL key; the plugin no longer sees these entries
+        self._deferred_deletions: dict[str, str] = {}  # call IDs by WAL key; the plugin no longer sees these entries
 
     @property
     def handlers(self) -> rpc.Handlers:
@@ -53,38 +45,32 @@ class PluginStorage:
         }
 
     @asynccontextmanager
-    async def track_call(self, transaction: View) -> AsyncIterator[TrackedCall]:
+    async def track_call(self, transaction: View) -> AsyncIterator[str]:
         """Defer the WAL deletions of one request, and add them to its ``transaction`` if it succeeds. The caller passes
-        the ID of the yielded call to the plugin."""
-        call = TrackedCall(str(next(self._call_ids)))
-        self._calls[call.id] = call
+        the yielded call ID to the plugin."""
+        call_id = str(next(self._call_ids))
+        self._active_call_ids.add(call_id)
         try:
-            yield call
+            yield call_id
         except BaseException as error:
-            wal_keys = self._finish_call(call)
+            wal_keys = self._finish_call(call_id)
             if isinstance(error, Unavailable | PluginFailed) or not isinstance(error, CaveauError):
                 # There is no usable response: the plugin crashed, timed out, sent something invalid, or the call was
                 # cancelled. It may have created a credential that will never get a lease, so its WAL entries stay for
                 # the rollback, even if a deletion is still on its way.
-                self._abandoned_call_ids.append(call.id)
+                self._abandoned_call_ids.append(call_id)
             elif wal_keys:  # the plugin reported an error, so the request's transaction will not be committed
                 await self._system.transact(lambda view: _delete_keys(view, wal_keys))
             raise
-        await _delete_keys(transaction, self._finish_call(call))
+        await _delete_keys(transaction, self._finish_call(call_id))
 
-    def _finish_call(self, call: TrackedCall) -> list[str]:
+    def _finish_call(self, call_id: str) -> list[str]:
         """Stop tracking a call, and return the WAL keys whose deletion was deferred for it."""
-        del self._calls[call.id]
-        wal_keys = [key for key, owner in self._deferred_deletions.items() if owner is call]
+        self._active_call_ids.remove(call_id)
+        wal_keys = [key for key, owner in self._deferred_deletions.items() if owner == call_id]
         for key in wal_keys:
             del self._deferred_deletions[key]
         return wal_keys
-
-    def _record_write(self) -> None:
-        """Mark the request that is writing. If the plugin does not identify it, it could be any of them."""
-        call_id = rpc.parent_call_id.get()
-        for call in self._calls.values():
-            call.has_written |= call_id in ("", call.id)
 
     async def _list(self, request: host.StorageListArgs) -> host.StorageListReply:
         prefix = request.prefix
@@ -108,7 +94,6 @@ class PluginStorage:
         async def put(view: View) -> None:
             view.put(request.entry.key, request.entry.value)
 
-        self._record_write()
         self._deferred_deletions.pop(request.entry.key, None)
         try:
             await self._system.transact(put)
@@ -118,9 +103,8 @@ class PluginStorage:
 
     async def _delete(self, request: host.StorageKeyArgs) -> host.StorageWriteReply:
         key, call_id = request.key, rpc.parent_call_id.get()
-        self._record_write()
-        if key.startswith(_WAL_PREFIX) and call_id in self._calls:
-            self._deferred_deletions[key] = self._calls[call_id]
+        if key.startswith(_WAL_PREFIX) and call_id in self._active_call_ids:
+            self._deferred_deletions[key] = call_id
             return host.StorageWriteReply()
         if key.startswith(_WAL_PREFIX) and call_id in self._abandoned_call_ids:
             return host.StorageWriteReply(err="the request was cancelled")

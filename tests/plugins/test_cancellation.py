@@ -1,4 +1,4 @@
-"""A call is cancelled when its client disconnects, unless that could lose a credential."""
+"""A login is cancelled when its client disconnects. Other calls are not, because that could lose a credential."""
 
 from __future__ import annotations
 
@@ -10,9 +10,7 @@ import pytest_asyncio
 from caveau.plugins import cancellation
 from caveau.plugins.engine import engine_factory
 from caveau.plugins.process import ProcessPool
-from caveau.plugins.storage import PluginStorage
 from caveau.server.mounts.mounts import MountEntry
-from caveau.server.namespaces.mount_system import MountSystem
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.server.overhttp import serving
@@ -21,14 +19,15 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 @pytest.fixture(scope="module")
-def spec():
-    return rooms()
+def specs():
+    return {"rooms": rooms(), "guests": rooms("auth")}
 
 
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
-async def server(spec):
+async def server(specs):
     server = await Server().start()
-    server.core.own_engines["rooms"] = engine_factory(spec, ProcessPool())
+    server.core.own_engines |= {name: engine_factory(spec, ProcessPool()) for name, spec in specs.items()}
+    await enable(server.tenant, MountEntry.new("guests/", "guests", "auth"))
     await enable(server.tenant, MountEntry.new("rooms/", "rooms"))
     yield server
     await server.seal()
@@ -39,38 +38,26 @@ def check_continuously(monkeypatch):
     monkeypatch.setattr(cancellation, "CHECK_INTERVAL_SECONDS", 0.001)
 
 
-async def test_the_plugin_sees_the_cancellation(server, monkeypatch):
-    call_started, track_call = asyncio.Event(), PluginStorage.track_call
+async def test_the_plugin_sees_the_cancellation_of_a_login(server):
+    async def counts():
+        return (await server.call("read", "auth/guests/counts")).data or {}
 
-    def signal_start(storage, transaction):
-        call_started.set()
-        return track_call(storage, transaction)
-
-    monkeypatch.setattr(PluginStorage, "track_call", signal_start)
-    async with serving(server) as client:
+    async with serving(server) as client, asyncio.timeout(30):  # less than the timeout of the call
         host, port = client.listener.address.rsplit(":", 1)
         _, writer = await asyncio.open_connection(host, int(port))
-        writer.write(f"GET /v1/rooms/fail/hang HTTP/1.1\r\nHost: x\r\nX-Vault-Token: {server.root}\r\n\r\n".encode())
-        await call_started.wait()
-        assert "cancellations" not in (await server.call("read", "rooms/counts")).data
+        writer.write(b"PUT /v1/auth/guests/login/hang HTTP/1.1\r\nHost: x\r\nContent-Length: 2\r\n\r\n{}")
+        while "hanging" not in await counts():
+            pass
+        assert "cancellations" not in await counts()
         writer.close()
-        async with asyncio.timeout(30):  # less than the timeout of the call
-            while "cancellations" not in (await server.call("read", "rooms/counts")).data:
-                pass
+        while "cancellations" not in await counts():
+            pass
 
 
 async def test_a_credential_gets_its_lease_although_the_client_has_disconnected(server, monkeypatch):
-    connection, transact = SimpleNamespace(disconnected=False), MountSystem.transact
-
-    async def disconnect_at_first_write(system, work):
-        connection.disconnected = True
-        await asyncio.sleep(2 * cancellation.CHECK_INTERVAL_SECONDS)  # timers fire in order, so a check runs first
-        return await transact(system, work)
-
-    monkeypatch.setattr(MountSystem, "transact", disconnect_at_first_write)
-    for _ in range(2):  # the second time, the client is gone from the start, and the path is known to issue leases
-        issued = await server.call("read", "rooms/key/attic", connection=connection)
-        await server.call("update", "sys/leases/lookup", {"lease_id": issued.lease_id})
+    monkeypatch.setattr(cancellation, "CHECK_INTERVAL_SECONDS", 0)
+    issued = await server.call("read", "rooms/key/attic", connection=SimpleNamespace(disconnected=True))
+    await server.call("update", "sys/leases/lookup", {"lease_id": issued.lease_id})
 
 
 async def test_a_write_is_never_cancelled(server, monkeypatch):

@@ -54,6 +54,13 @@ func newMethod(ctx context.Context, config *logical.BackendConfig) (logical.Back
 				},
 				HelpSynopsis: "Manage the guests.",
 			},
+			{
+				Pattern: "counts",
+				Operations: map[logical.Operation]framework.OperationHandler{
+					logical.ReadOperation: &framework.PathOperation{Callback: counts},
+				},
+				HelpSynopsis: "Count the logins that hang, and their cancellations.",
+			},
 		},
 	}
 	if err := m.Setup(ctx, config); err != nil {
@@ -103,6 +110,13 @@ func lookAhead(_ context.Context, _ *logical.Request, data *framework.FieldData)
 
 func (m *method) login(ctx context.Context, req *logical.Request, data *framework.FieldData) (*logical.Response, error) {
 	name, password := data.Get("name").(string), data.Get("password").(string)
+	if name == "hang" {
+		if err := count(ctx, req.Storage, "hanging"); err != nil {
+			return nil, err
+		}
+		<-ctx.Done()
+		return nil, count(context.Background(), req.Storage, "cancellations")
+	}
 	// Failed logins that return auth nevertheless.
 	switch unwanted := (&logical.Auth{Policies: []string{"admin"}}); name {
 	case "go-error":
