@@ -27,7 +27,8 @@ MAX_INBOUND_STREAMS = 256
 STREAM_WINDOW_BYTES = 1 << 20
 _CONNECTION_WINDOW_BYTES = 1 << 24
 _MAX_HEADER_LIST_BYTES = 1 << 16
-_ACK_DELAY_SECONDS = 0.05
+_PING_ACK_DELAY_SECONDS = 0.05
+_PING_FRAME_BYTES = 17
 _MAX_BYTES_PER_STEP = 1 << 18  # framing and encrypting a large message in one step would block the event loop
 
 
@@ -116,9 +117,15 @@ class Connection(asyncio.Protocol):
     def __init__(self, handler: StreamHandler | None = None) -> None:
         is_client = handler is None
         self._handler = handler
+        # h2 closes the whole connection if a header value starts or ends with a space, as gRPC's error messages may.
+        # Its checks protect proxies; here, received headers are only looked up by name, and ``rpc`` builds the others.
         self._h2 = H2Connection(
-            H2Configuration(  # only received headers need checking: those that are sent are built by ``rpc``
-                client_side=is_client, validate_outbound_headers=False, normalize_outbound_headers=False
+            H2Configuration(
+                client_side=is_client,
+                validate_inbound_headers=False,
+                normalize_inbound_headers=False,
+                validate_outbound_headers=False,
+                normalize_outbound_headers=False,
             )
         )
         self._h2.state_machine = _DrainingStateMachine()
@@ -136,7 +143,6 @@ class Connection(asyncio.Protocol):
         self._handlers = Group()
         self._capacity_changed = asyncio.Event()
         self._writing_paused = self._flush_scheduled = False
-        self._delayed_acks = b""
         self._close_reason = ""  # set as soon as no more streams can be opened
 
     @property
@@ -193,17 +199,21 @@ class Connection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if self._transport is None:
             return
+        self._flush()  # so that the output below is only the reaction to this data
         try:
             received_events = self._h2.receive_data(data)
         except (ProtocolError, ValueError) as error:
             self._flush()  # h2 has queued a GOAWAY frame with the error code
             self.close(f"the other side does not speak HTTP/2: {error}")
             return
-        # Go sends a PING with almost every call. Its acknowledgement goes out with the next frame, to save a write.
-        if not self._flush_scheduled and (acks := self._h2.data_to_send()):
-            if not self._delayed_acks:
-                asyncio.get_running_loop().call_later(_ACK_DELAY_SECONDS, self._write, b"")
-            self._delayed_acks += acks
+        if output := self._h2.data_to_send():
+            # Go estimates the bandwidth with a PING after every call, unless one is outstanding. Acknowledging it late
+            # saves those frames and their writes.
+            pings = sum(isinstance(event, events.PingReceived) for event in received_events)
+            if len(output) == pings * _PING_FRAME_BYTES:
+                asyncio.get_running_loop().call_later(_PING_ACK_DELAY_SECONDS, self._write, output)
+            else:
+                self._write(output)
         for event in received_events:
             self._handle_event(event)
 
@@ -282,7 +292,5 @@ class Connection(asyncio.Protocol):
             self._write(data)
 
     def _write(self, data: bytes) -> None:
-        """Write the delayed acknowledgements, followed by ``data``."""
-        data, self._delayed_acks = self._delayed_acks + data, b""
-        if data and self._transport is not None and not self._transport.is_closing():
+        if self._transport is not None and not self._transport.is_closing():
             self._transport.write(data)

@@ -16,7 +16,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-SETTINGS, GOAWAY = 4, 7
+SETTINGS, PING, GOAWAY = 4, 6, 7
 
 
 class Payload(Message):
@@ -127,6 +127,25 @@ async def test_errors_have_a_status_and_a_message():
     with pytest.raises(RpcError, match="has no method /test/Other") as raised:
         await call(client, Method("/test/Other", Payload, Payload), Payload(), 60)
     assert raised.value.code == Status.UNIMPLEMENTED
+
+
+async def test_an_error_message_that_ends_in_a_space_does_not_close_the_connection():
+    async def fail(request):
+        raise InvalidRequest(" no such user: ")  # gRPC does not escape spaces, in Go as here
+
+    client = client_of(fail)
+    with pytest.raises(RpcError) as raised:
+        await call(client, METHOD, Payload(), 60)
+    assert (raised.value.code, str(raised.value), client.is_open) == (Status.UNKNOWN, " no such user: ", True)
+
+
+async def test_a_ping_is_acknowledged_on_an_idle_connection(monkeypatch):
+    monkeypatch.setattr(http2, "_PING_ACK_DELAY_SECONDS", 0)
+    client, written = client_of(echo), asyncio.Queue()
+    await call(client, METHOD, Payload(), 60)
+    monkeypatch.setattr(Pipe, "write", lambda pipe, data: written.put_nowait(data))
+    client.data_received(frame(PING, 0, 0, b"12345678"))
+    assert await written.get() == frame(PING, 1, 0, b"12345678")
 
 
 async def test_a_timeout_cancels_the_handler():
